@@ -2,11 +2,16 @@
 
 use std::time::Duration;
 
+use anyhow::ensure;
+use serde_json::json;
 use tandem_e2e::client::wait_for;
-use tandem_e2e::cluster::Pair;
-use tandem_e2e::story::IdClients;
+use tandem_e2e::cluster::clients::pace;
+use tandem_e2e::cluster::deployed::{HEAL_LIMIT, usual_spec};
+use tandem_e2e::cluster::single::GROUP;
+use tandem_e2e::cluster::{Operator, Pair, Single, Stage, wait_until};
+use tandem_e2e::story::{IdClients, Writers};
 
-use super::support::{replicas_of, with_pair};
+use super::support::{SOME, replicas_of, with_pair};
 
 /// Number of ids that the clients draw before and after a move.
 const IDS: usize = 2000;
@@ -75,4 +80,39 @@ fn clients_leave_a_master_that_was_paused_with_its_replica() {
         // Replication is asynchronous, so the last ids before the pause may not have reached the other master.
         assert!(twice.len() <= 20, "{twice:?}");
     });
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn with_all_voters_selected_rw_outlasts_a_hang_while_the_api_server_is_down() {
+    let stage = Stage::begin("all voters behind -rw").unwrap();
+    let _operator = Operator::install(&stage).unwrap();
+    let single = Single::start(&stage, &usual_spec()).unwrap();
+    let rw = single.service("rw").unwrap();
+    rw.wait_until_electing(HEAL_LIMIT).unwrap();
+    let change = json!({"spec": {"services": {"rwTargets": "Voters"}}});
+    single.change(&change).unwrap();
+    let mut connections = Vec::new();
+    wait_until("both replicas keep forwarding", HEAL_LIMIT, || {
+        connections.push(rw.connect_with(Duration::from_secs(1))?);
+        for instance in single.instances()? {
+            let port = instance.status()?.rw;
+            ensure!(port.is_some_and(|it| it.is_open || it.lingering > 0));
+        }
+        Ok(())
+    })
+    .unwrap();
+    drop(connections);
+
+    let old = single.master(GROUP).unwrap();
+    let writers = Writers::start("w", &[rw], 3, pace());
+    writers.wait_for_more(SOME).unwrap();
+    stage.stop_apiserver().unwrap();
+    stage.hang(&old.name).unwrap();
+    writers.wait_for_more(SOME).unwrap();
+
+    stage.heal_all().unwrap();
+    single.wait_until_served(&old).unwrap();
+    single.wait_until_ready().unwrap();
+    single.nothing_is_lost(&writers.finish().unwrap()).unwrap();
 }
