@@ -44,5 +44,5 @@ pub(crate) use leader::{Holding, VoterReport};
 pub use lease::Lease;
 pub use standing::{Standing, StandingFile};
 pub use state::{BEACON_PERIOD_MS, Gate, LEASE_MS, Quorum, QuorumError};
-pub use step_down::{Departure, STEP_DOWN_MS, StepDown};
+pub use step_down::{DRAIN_MS, Departure, STEP_DOWN_MS, StepDown};
 pub(crate) use tally::Vote;

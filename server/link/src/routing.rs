@@ -18,6 +18,7 @@ mod state;
 mod tests;
 mod voter;
 
-pub use inheritance::{DRAIN_MS, Inheritance};
+pub use crate::quorum::DRAIN_MS;
+pub use inheritance::Inheritance;
 pub use state::{FORWARD_MS, Phase, Routing, StaleRoute};
 pub use voter::{Surroundings, VoterView};

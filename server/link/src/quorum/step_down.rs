@@ -4,9 +4,11 @@
 use super::barrier::{Barrier, Passage};
 use super::state::Quorum;
 use crate::Rule;
-use crate::routing::DRAIN_MS;
 use tandem_store::Store;
 
+/// Time for which the former holder of the `rw-port` keeps serving its clients in a planned move, so that it can close
+/// their connections between two commands.
+pub const DRAIN_MS: u64 = 50;
 /// Longest wait for the commands that are under way, and for a majority to have the last writes.
 pub const STEP_DOWN_MS: u64 = 150;
 

@@ -8,14 +8,11 @@
 //! lets the former holder drain, and waits a limited time for its last writes.
 
 use super::voter::VoterView;
+use crate::quorum::DRAIN_MS;
 use crate::role::known_epoch;
 use std::collections::BTreeMap;
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Epoch, ServerId};
-
-/// Time for which the former holder keeps serving its clients in a planned move, so that it can close their connections
-/// between two commands.
-pub const DRAIN_MS: u64 = 50;
 
 /// Longest wait for the writes of another master.
 const CATCH_UP_MS_MAX: u64 = 1_000;

@@ -1,8 +1,9 @@
 //! Moves by the operator, and inheritance in the group of `a`, `b` and `c`. `x` is another master.
 
-use super::inheritance::{DRAIN_MS, Inheritance};
+use super::inheritance::Inheritance;
 use super::state::{OPENING_MS_MAX, Phase, Routing, StaleRoute};
 use super::voter::VoterView;
+use crate::quorum::DRAIN_MS;
 use serde_json::json;
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Address, Epoch, ServerId};
