@@ -151,11 +151,13 @@ fn describe(
         ElectionCause::Shutdown | ElectionCause::Transfer => FailoverKind::Switchover,
         _ => FailoverKind::Failover,
     };
+    // A plain restart has no cause, and so raises no alert.
+    let is_restart = old == new && election.cause == ElectionCause::Resigned;
     let is_known = election.last_served_ms.is_some();
     Some(FailoverStart {
         group: group.name.clone(),
         kind,
-        cause: Some(cause(election, seen, outage_ms)),
+        cause: (!is_restart).then(|| cause(election, seen, outage_ms)),
         witnesses: Vec::new(),
         candidates: Vec::new(),
         old: Some(old.clone()),
