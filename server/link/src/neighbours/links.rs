@@ -48,16 +48,22 @@ impl Neighbours {
     /// Whether a link must not be made with the instance that has answered at its address.
     ///
     /// Another id of the data set does not prove that: a new instance has its own, until its first link. So the
-    /// deployment decides. Without one, a replica refuses an unknown data set at the address of a neighbour.
+    /// deployment decides. Without one, a replica refuses an unknown data set at the address of a neighbour, and also
+    /// while its primary answers elsewhere, because the link moves later than the address.
     pub fn is_stranger(&self, kind: LinkKind, at: &Address, card: &Card) -> bool {
         let own = self.card();
         if !own.deployment.is_empty() && !card.deployment.is_empty() {
             return own.deployment != card.deployment;
         }
+        let has_primary = self.cards().any(|(_, it)| {
+            it.server_id == own.server_id
+                && it.primary_of.is_some()
+                && !self.is_missing(&it.instance_id)
+        });
         kind == LinkKind::Replica
             && own.cluster_id != card.cluster_id
             && self.address_of(&card.instance_id).is_none()
-            && self.all().iter().any(|it| it.address == *at)
+            && (has_primary || self.all().iter().any(|it| it.address == *at))
     }
 
     fn source_for(&self, link: &LinkView) -> Option<&InstanceId> {

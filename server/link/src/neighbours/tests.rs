@@ -222,6 +222,20 @@ fn a_replica_stays_in_its_epoch_and_a_peer_takes_the_latest_writer() {
 }
 
 #[test]
+fn a_stranger_is_still_refused_after_the_primary_was_found_elsewhere() {
+    let stranger = Card {
+        cluster_id: "other".to_owned(),
+        ..primary("x", 1)
+    };
+    let mut neighbours = alone(replica("b"));
+    assert!(!neighbours.is_stranger(LinkKind::Replica, &at("1"), &stranger));
+    for host in ["1", "4"] {
+        neighbours.answered(&at(host), &primary("a", 2), 1, 0);
+        assert!(neighbours.is_stranger(LinkKind::Replica, &at("1"), &stranger));
+    }
+}
+
+#[test]
 fn another_shard_is_a_stranger_and_a_new_volume_is_not() {
     let card = |deployment: &str, cluster_id: &str| Card {
         deployment: deployment.to_owned(),
