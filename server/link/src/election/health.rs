@@ -69,7 +69,7 @@ impl Health {
 
     /// Whether a candidacy has stopped making progress. All its waits have timeouts, except those for the disk.
     fn is_stuck(&mut self, facts: &Facts, is_standing: bool, patience_ms: u64) -> bool {
-        let progress = is_standing.then(|| (facts.promised, facts.records));
+        let progress = is_standing.then_some((facts.promised, facts.records));
         if self.progress != progress {
             self.progress = progress;
             self.progressed_ms = facts.now.uptime_ms;
