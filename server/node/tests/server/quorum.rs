@@ -296,7 +296,7 @@ fn a_voter_whose_machine_has_crashed_counts_only_if_it_synced_its_writes() {
 
 #[test]
 fn a_planned_failover_leaves_no_write_in_doubt() {
-    let [old, new, _third] = group(&[]);
+    let [old, new, _third] = patient_group(&[]);
     let count = |mut client: Client| {
         let replies = std::iter::repeat_with(|| client.call(&["INCR", "id"]));
         let ids = replies.map_while(|reply| match reply {
