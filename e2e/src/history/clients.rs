@@ -34,6 +34,8 @@ const RECONNECT_PAUSE: Duration = Duration::from_millis(20);
 const PAUSE_US_MAX: u64 = 20_000;
 /// Number of acknowledged writes that count as progress.
 const PROGRESS: usize = 40;
+/// Number of writes with an unknown outcome after which a pinned writer only reads.
+const DOUBTS_MAX: usize = 2;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
@@ -202,6 +204,8 @@ struct Worker {
     is_served: bool,
     has_worked: bool,
     values_written: u64,
+    /// Number of its writes that got no reply.
+    doubts: usize,
 }
 
 impl Worker {
@@ -215,6 +219,7 @@ impl Worker {
             is_served: false,
             has_worked: false,
             values_written: 0,
+            doubts: 0,
         }
     }
 
@@ -228,6 +233,7 @@ impl Worker {
                 Err(error) => format!("{error:#}"),
             };
             for call in self.pending.drain(..) {
+                self.doubts += usize::from(call.request.is_write());
                 let history = &self.shared.history;
                 history.record(call, Outcome::Unknown, cause.clone());
             }
@@ -296,7 +302,7 @@ impl Worker {
         let any = Object::random(&mut self.random);
         let object = match self.role {
             Role::Writer if self.is_served && self.random.u8(..4) > 0 => any,
-            Role::PinnedWriter(own) if self.is_served => own,
+            Role::PinnedWriter(own) if self.is_served && self.doubts < DOUBTS_MAX => own,
             _ => return any.read(),
         };
         self.values_written += 1;
