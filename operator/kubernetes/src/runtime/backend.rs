@@ -234,13 +234,12 @@ impl KubernetesRuntime {
 
     /// Returns the change that points the Service for other clusters at the gateway, if it is due.
     pub(crate) fn route_to_gateway(&self, desired: &Desired) -> Option<Repair> {
-        let Ingress::Open(Some(gateway)) = self.ingress() else {
-            return None;
+        let instances = match self.ingress() {
+            Ingress::Open(gateway) => vec![gateway?],
+            Ingress::Group(instances) => instances,
+            Ingress::Unknown | Ingress::Closed => return None,
         };
-        let targets = [(
-            desired.valid.name.service(SUFFIX_DUPLICATION),
-            vec![gateway],
-        )];
+        let targets = [(desired.valid.name.service(SUFFIX_DUPLICATION), instances)];
         arrange::services(desired, &targets.into(), &RwPorts::new(), |name| {
             self.own(desired).service(name)
         })

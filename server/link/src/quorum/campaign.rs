@@ -21,7 +21,13 @@ pub(super) struct Campaign<A> {
 
 impl<A: PartialEq> Campaign<A> {
     /// Begins with the candidate's own ballot.
-    pub(super) fn new(authority: Authority, named: Voters, own: Ballot, omitted: Option<Rule>, now_ms: u64) -> Self {
+    pub(super) fn new(
+        authority: Authority,
+        named: Voters,
+        own: Ballot,
+        omitted: Option<Rule>,
+        now_ms: u64,
+    ) -> Self {
         Self {
             authority,
             named,
@@ -56,7 +62,9 @@ impl<A: PartialEq> Campaign<A> {
 
     fn mandate(&self, ballots: &[Ballot]) -> Mandate {
         let mut mandate = match self.omitted {
-            Some(Rule::LatestCharter) => Mandate::new(self.authority, &self.named, std::slice::from_ref(&self.own)),
+            Some(Rule::LatestCharter) => {
+                Mandate::new(self.authority, &self.named, std::slice::from_ref(&self.own))
+            }
             _ => Mandate::new(self.authority, &self.named, ballots),
         };
         if self.omitted == Some(Rule::Pause)
@@ -149,7 +157,13 @@ mod tests {
             current: ["a", "b", "c"].map(InstanceId::from).into(),
             ..Voters::default()
         };
-        let mut campaign = Campaign::new(Authority::Appointment, voters, ballot("a", own_epoch), None, 0);
+        let mut campaign = Campaign::new(
+            Authority::Appointment,
+            voters,
+            ballot("a", own_epoch),
+            None,
+            0,
+        );
         campaign.add("b", ballot("b", voter_epoch), 0);
         assert!(campaign.sources().next().is_none());
         campaign.is_won()

@@ -175,7 +175,9 @@ impl<A: Clone + PartialEq> Candidacy<A> {
             (Phase::Collecting(campaign), Event::Collected(runs)) => {
                 Ok(self.confirm(campaign, &runs, now_ms))
             }
-            (Phase::Won { at_ms, mandate }, Event::Answers(_)) => Ok(self.await_leases(mandate, at_ms, now_ms)),
+            (Phase::Won { at_ms, mandate }, Event::Answers(_)) => {
+                Ok(self.await_leases(mandate, at_ms, now_ms))
+            }
             _ => unreachable!("an event is the outcome of the last action"),
         }
     }
@@ -209,7 +211,13 @@ impl<A: Clone + PartialEq> Candidacy<A> {
         assert_eq!(self.awaited, 0, "the old primary is sealed first");
         assert!(own.synced <= self.term, "a ballot promises the term");
         let named = self.nomination.voters.clone();
-let campaign = Campaign::new(self.nomination.authority, named, own, quorum.omitted, now_ms);
+        let campaign = Campaign::new(
+            self.nomination.authority,
+            named,
+            own,
+            quorum.omitted,
+            now_ms,
+        );
         self.phase = Phase::Counting(Box::new(campaign));
         self.awaited = self.nomination.from.len();
         Action::Ask(self.nomination.from.clone())
@@ -316,7 +324,7 @@ mod tests {
             },
             first: None,
             from: vec!["b", "c"],
-authority: Authority::Appointment,
+            authority: Authority::Appointment,
         };
         let (mut candidacy, mut action) =
             Candidacy::begin(&quorum, &"a".into(), nomination).unwrap();

@@ -83,11 +83,7 @@ impl Quorum {
         Ok(())
     }
 
-    fn check_lead(
-        &self,
-        standing: &Standing,
-        steering: &Steering,
-    ) -> Result<(), QuorumError> {
+    fn check_lead(&self, standing: &Standing, steering: &Steering) -> Result<(), QuorumError> {
         let term = steering.term();
         let voters = steering.voters();
         // A later candidate may have sealed this instance during its own candidacy.
@@ -100,7 +96,7 @@ impl Quorum {
         }
         // A command that was delayed across a restart may name voters that were replaced since.
         if standing.synced.epoch == term.epoch
-&& !steering.is_bound()
+            && !steering.is_bound()
             && let Some(stored) = &standing.voters
             && stored.version > voters.version
         {
@@ -158,13 +154,17 @@ impl Quorum {
 
     /// Removes `Voters::earlier` from `quorum.json` once the tally no longer needs it.
     pub(super) fn forget_earlier_voters(&self) -> Result<(), QuorumError> {
-        let led = self.leadership.with_tally(|tally| (tally.term, tally.voters().clone()));
+        let led = self
+            .leadership
+            .with_tally(|tally| (tally.term, tally.voters().clone()));
         let Some((term, voters)) = led else {
             return Ok(());
         };
         let is_due = |standing: &Standing| {
             let is_longer = |it: &Voters| it.version == voters.version && !it.earlier.is_empty();
-            standing.synced == term && voters.earlier.is_empty() && standing.voters.as_ref().is_some_and(is_longer)
+            standing.synced == term
+                && voters.earlier.is_empty()
+                && standing.voters.as_ref().is_some_and(is_longer)
         };
         if !is_due(&self.standing.lock()) {
             return Ok(());

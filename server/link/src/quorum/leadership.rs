@@ -94,7 +94,7 @@ mod tests {
     use super::*;
     use crate::quorum::steering::Steering;
     use tandem_proto::Epoch;
-use tandem_proto::status::quorum::Voters;
+    use tandem_proto::status::quorum::Voters;
 
     const TERM: Term = Term {
         epoch: Epoch(1),
@@ -103,7 +103,7 @@ use tandem_proto::status::quorum::Voters;
 
     fn tally() -> Tally {
         let steering = Steering::new(TERM, "a".into(), Voters::default().into(), None);
-Tally::new(steering, false)
+        Tally::new(steering, false)
     }
 
     fn leader() -> Leadership {

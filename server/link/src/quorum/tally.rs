@@ -4,7 +4,9 @@ use super::steering::Steering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_proto::InstanceId;
-use tandem_proto::status::quorum::{Charter, LeaderStatus, Preferences, Seats, Stamp, Term, Voters, majority_of};
+use tandem_proto::status::quorum::{
+    Charter, LeaderStatus, Preferences, Seats, Stamp, Term, Voters, majority_of,
+};
 use tandem_store::{Database, Lsn, Store};
 
 /// Smallest number of voters. With fewer, the leader would commit on its own.
@@ -166,7 +168,12 @@ impl Tally {
     }
 
     /// Describes the leader. `stored` is the stamp of the charter that the status shows beside it.
-    pub(super) fn status(&self, stored: Stamp, now_ms: u64, has_lost_majority: bool) -> LeaderStatus {
+    pub(super) fn status(
+        &self,
+        stored: Stamp,
+        now_ms: u64,
+        has_lost_majority: bool,
+    ) -> LeaderStatus {
         let seated: BTreeSet<&InstanceId> = self.voters().current.iter().collect();
         let in_sync = seated.into_iter().filter(|id| self.is_in_sync(id, now_ms));
         LeaderStatus {

@@ -212,7 +212,7 @@ impl Driver {
             }
             Event::Leave(waiter) => self.presence = Presence::HandingOver { _waiter: waiter },
             Event::Stop(sender) => {
-                // The step takes in the last watermarks. It is too late for its orders.
+                // The step takes in the last milestones. It is too late for its orders.
                 drop(self.elector.step(&facts));
                 drop(sender.send(self.elector.memory()));
             }

@@ -111,8 +111,8 @@ pub enum ShardsCommand {
     Set(Assignment),
     /// `DIRECTORY directory`: stores the instances of all shards, which are given as JSON, unless newer ones are stored.
     Directory(Directory),
-    /// `ANNOUNCE instance-id announcement`: tells the instance with this id which one takes the writes of a shard.
-    /// Returns its own announcement, or `null`. Both are JSON.
+    /// `ANNOUNCE instance-id announcement`: tells the instance with this id which one takes the writes of a shard. The
+    /// announcement is JSON.
     Announce(InstanceId, Box<Announcement>),
     /// `SIZE move`: returns an estimate of the bytes that the partition needs on disk; null once it is given away.
     Size(Move),

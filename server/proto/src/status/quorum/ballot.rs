@@ -49,7 +49,8 @@ impl Voters {
     pub fn are_covered_by(&self, ballots: &[Ballot]) -> bool {
         let covers = |seats: &Seats| {
             let absent = |counts: fn(&Ballot) -> bool| {
-                let has_voted = |id: &InstanceId| ballots.iter().any(|it| it.id == *id && counts(it));
+                let has_voted =
+                    |id: &InstanceId| ballots.iter().any(|it| it.id == *id && counts(it));
                 taken(seats).filter(|id| !has_voted(id)).count()
             };
             // If all have answered, no other instance can have what one of them has lost.

@@ -16,7 +16,9 @@ pub const ELECTORS_MAX: usize = 64;
 const PRIORITY_DEFAULT: u32 = 100;
 
 /// Orders the charters of a group. The default stands for no charter.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct Stamp {
     /// Term of the primary that issued the charter.
     pub term: Term,
@@ -38,7 +40,9 @@ impl fmt::Display for Stamp {
 }
 
 /// The way in which a group gets its next primary.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 #[serde(rename_all = "snake_case")]
 pub enum ElectionMode {
     /// The operator or an administrator names the primary and its voters.

@@ -7,7 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Epoch, InstanceId};
 
 /// Orders the primaries of a group. A primary that restarts continues its epoch with the next round.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
+)]
 pub struct Term {
     /// Epoch of the primary; 0 if there was none.
     pub epoch: Epoch,
