@@ -99,6 +99,16 @@ impl Group {
             group.promise(at, term(1, 0), A);
         }
         group.lead(A, term(1, 0));
+        // A founder opens before its charter binds, so it records no election.
+        let founder = &mut group.all[A];
+        let mut founding = founder.facts.clone();
+        founding.ballot.charter = None;
+        founding.office.as_mut().unwrap().is_open = true;
+        let notice = Notice {
+            id: id(A),
+            ..Notice::default()
+        };
+        founder.elector.answer(&founding, notice);
         group.run(1_000);
         assert_eq!(group.leader(), Some(A));
         group
