@@ -20,11 +20,15 @@ use crate::unrest::Channel;
 use crate::workload;
 use crate::world::World;
 use tandem_link::routing::Phase;
+use tandem_plan::Step;
 use tandem_proto::InstanceId;
 use tandem_proto::status::LinkState;
 use tandem_proto::status::quorum::{Authority, ElectionMode, Preferences, Voters};
 use tandem_sim::disk::Crash;
 use tandem_sim::random::Random;
+
+/// Longest wait for a move of `-rw` that began while the world formed.
+const MOVE_MS_MAX: u64 = 5_000;
 
 /// The instances that the letters stand for.
 struct Cast(Vec<usize>);
@@ -50,6 +54,7 @@ pub(crate) fn draw_groups(script: &str, random: &mut Random) -> Vec<usize> {
 
 impl World {
     pub(crate) fn play(&mut self, script: &str) -> Result<(), Failure> {
+        self.wait(MOVE_MS_MAX, |world| !world.is_moving_rw())?;
         let holder = self.operator.as_ref().and_then(Resource::rw_target);
         let holder = holder.expect("the world has formed");
         let mut cast = Cast(vec![holder]);
@@ -66,6 +71,16 @@ impl World {
             self.perform(&cast, &words)?;
         }
         Ok(())
+    }
+
+    fn is_moving_rw(&self) -> bool {
+        let Some(resource) = &self.operator else {
+            return false;
+        };
+        let mut tasks = resource.tracker.running.iter();
+        let is_open = |at: usize| self.instances[at].front.routing.phase() == Phase::Open;
+        tasks.any(|it| matches!(it.step, Step::TakeRw { .. }))
+            || !resource.rw_target().is_some_and(is_open)
     }
 
     fn perform(&mut self, cast: &Cast, words: &[&str]) -> Result<(), Failure> {
