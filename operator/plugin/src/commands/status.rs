@@ -119,8 +119,8 @@ mod tests {
         snapshot.status.operator_lease = Some("tandem-system/tandem".into());
         snapshot.no_operator_since = Some("2026-11-21T11:44:01Z".into());
         let text = render(&snapshot);
-        let expected = "NO OPERATOR HAS BEEN RUNNING since 2026-11-21T11:44:01Z: there is no automatic \
-                      failover. The status below is from 2026-11-21T11:43:59.123Z.\n`kubectl -n \
+        let expected = "NO OPERATOR HAS BEEN RUNNING since 2026-11-21T11:44:01Z: only a quorum that \
+                      elects fails over. The status below is from 2026-11-21T11:43:59.123Z.\n`kubectl -n \
                       tandem-system get pods`";
         assert!(text.starts_with(expected), "{text}");
     }
