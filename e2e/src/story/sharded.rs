@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tandem_api::ConditionStatus;
@@ -55,7 +55,8 @@ impl Sharded {
             copy_directory(earlier, &cluster.local.data())?;
         }
         cluster.local.start_runtime(earlier.is_none())?;
-        cluster.wait_until_balanced()?;
+        let balanced = cluster.wait_until_balanced();
+        balanced.with_context(|| format!("the runtime said:\n{}", cluster.local.output()))?;
         Ok(cluster)
     }
 
