@@ -162,7 +162,8 @@ impl Network {
                 connection.state = State::Closed;
                 let due_ms = reset_ms.unwrap_or(u64::MAX);
                 connection.replies.send(Packet::Reset, due_ms);
-            } else if connection.from == at {
+            }
+            if connection.from == at {
                 connection.is_abandoned = true;
                 connection.requests.0.clear();
                 connection.requests.send(Packet::Close, 0);
