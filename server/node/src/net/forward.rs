@@ -9,6 +9,7 @@ use crate::instance::Instance;
 use crate::instance::routing::Destination;
 use crate::state::server::Server;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::routing::FORWARD_MS;
@@ -66,7 +67,12 @@ async fn route(
     listener_kind: ListenerKind,
     mut destination: watch::Receiver<Destination>,
 ) -> io::Result<()> {
-    let reaching = reach(server, listener_kind.side, &mut destination);
+    let reaching = reach(
+        server,
+        socket.local_addr()?,
+        listener_kind.side,
+        &mut destination,
+    );
     let holder = timeout(WAIT_MAX, reaching).await??;
     // Its request has waited, here or in the kernel, and the client has given up.
     if has_left(&socket) {
@@ -90,6 +96,7 @@ async fn route(
 /// waiting for either.
 async fn reach(
     server: &Server,
+    local: SocketAddr,
     side: Side,
     destination: &mut watch::Receiver<Destination>,
 ) -> io::Result<Option<TcpStream>> {
@@ -104,7 +111,10 @@ async fn reach(
         let port = instance.config.read().port_on(side, holder.port);
         let port = port.ok_or(io::ErrorKind::AddrNotAvailable)?;
         let is_voter = instance.quorum.is_bound();
-        if !is_voter || may_connect(instance) {
+        // An instance with a new volume can learn a route to its predecessor, whose address it has.
+        let is_own =
+            port == local.port() && holder.host.parse::<IpAddr>() == Ok(local.ip().to_canonical());
+        if !is_own && (!is_voter || may_connect(instance)) {
             let connected = tokio::select! {
                 connected = TcpStream::connect((holder.host.as_str(), port)) => connected,
                 // The address of a deleted pod does not answer at all.

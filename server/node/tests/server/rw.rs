@@ -99,6 +99,17 @@ fn a_forwarded_client_learns_that_the_holder_has_reset_its_connection() {
 }
 
 #[test]
+fn an_instance_at_the_address_of_a_former_holder_does_not_forward_to_itself() {
+    let site = Site::start(&WITH_PORT);
+    let set = format!("TANDEM RW SET 1 former 127.0.0.1 {}", rw_port(&site));
+    site.client().expect(&[(&set, "OK")]);
+    let mut client = Client::connect(rw_port(&site));
+    client.ask(&["INCR", "n"]);
+    open(&site, 2);
+    assert_eq!(client.next_line(), "1");
+}
+
+#[test]
 fn the_holder_serves_again_after_a_restart_and_refuses_old_routes() {
     let mut site = Site::start(&WITH_PORT);
     open(&site, 7);
