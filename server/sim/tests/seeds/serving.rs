@@ -112,6 +112,8 @@ impl World {
         let routing = &instance.front.routing;
         let is_open = instance.role.role().may_serve() && routing.phase() == Phase::Open;
         let mut holder = routing.holder().map(|holder| index(holder.port));
+        // The holder may be a former volume of this instance.
+        holder.take_if(|it| *it == at);
         if instance.quorum().is_bound() {
             // A voter keeps the client waiting for its first beacon, or for a successor.
             let is_new = instance.front.tenure.borrow().is_new();
