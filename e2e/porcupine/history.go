@@ -1,10 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"math"
+	"slices"
 
 	"github.com/anishathalye/porcupine"
 )
@@ -29,6 +32,8 @@ type entry struct {
 	Return   int64
 	Outcome  string
 	Reply    string
+	// turn numbers the twins of an object from 1, and is 0 for other operations.
+	turn int
 }
 
 // history holds the operations that may have had or seen an effect, by object. Linearizability is a local property,
@@ -59,6 +64,8 @@ func readHistory(input io.Reader) (history, error) {
 		end = max(end, e.Return)
 	}
 
+	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(a.Call, b.Call) })
+	numberTwins(entries)
 	h := history{objects: map[string][]porcupine.Operation{}}
 	for _, e := range entries {
 		if e.Event != "" {
@@ -78,7 +85,50 @@ func readHistory(input io.Reader) (history, error) {
 	if len(h.objects) == 0 {
 		return history{}, errors.New("there is no operation to check")
 	}
+	for name, operations := range h.objects {
+		h.objects[name] = withoutImpliedReads(operations)
+	}
 	return h, nil
+}
+
+// withoutImpliedReads drops each read that can take effect together with a later one: that one has the same reply, and
+// precedes every operation that the read precedes. Reads that have waited in one pipeline would each double the search.
+// The operations are in the order of their calls.
+func withoutImpliedReads(operations []porcupine.Operation) []porcupine.Operation {
+	var kept []porcupine.Operation
+	for i, operation := range operations {
+		overlapping := operations[i+1:]
+		nextCall := int64(math.MaxInt64)
+		follows := func(other porcupine.Operation) bool { return other.Call > operation.Return }
+		if at := slices.IndexFunc(overlapping, follows); at >= 0 {
+			nextCall = overlapping[at].Call
+			overlapping = overlapping[:at]
+		}
+		e := operation.Input.(entry)
+		implies := func(other porcupine.Operation) bool {
+			later := other.Input.(entry)
+			return later.Command == e.Command && later.Reply == e.Reply && other.Return < nextCall
+		}
+		if !reads[e.Command] || !slices.ContainsFunc(overlapping, implies) {
+			kept = append(kept, operation)
+		}
+	}
+	return kept
+}
+
+// numberTwins finds writes with an unknown outcome that differ only in the time of their call, such as increments.
+// An earlier one can always stand in for a later one, so the search tries them in that order and not in all subsets.
+func numberTwins(entries []entry) {
+	last := map[string]entry{}
+	for i, e := range entries {
+		if e.Outcome != unknown || reads[e.Command] || e.Argument != "" {
+			continue
+		}
+		if before, found := last[e.Object]; !found || before.Command == e.Command {
+			entries[i].turn = before.turn + 1
+			last[e.Object] = entries[i]
+		}
+	}
 }
 
 func (e entry) validate() error {

@@ -18,6 +18,8 @@ type state struct {
 	value string
 	// count is a counter. It is 0 if the key is missing.
 	count int
+	// twins is the number of twins that have taken effect.
+	twins int
 }
 
 // command is the sequential specification of a command: it returns the reply and the next state.
@@ -89,6 +91,11 @@ var model = porcupine.Model{
 	Step: func(before, input, _ any) (bool, any) {
 		e := input.(entry)
 		reply, after := commands[e.Command](before.(state), e.Argument)
+		after.twins = before.(state).twins
+		if e.turn > 0 {
+			after.twins++
+			return e.turn == after.twins, after
+		}
 		return e.Outcome == unknown || reply == e.Reply, after
 	},
 	Hash: func(s any) uint64 { return maphash.Comparable(hashSeed, s.(state)) },

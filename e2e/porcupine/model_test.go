@@ -67,6 +67,18 @@ func TestLinearizableHistoriesAreAccepted(t *testing.T) {
 	})
 }
 
+func TestManyUnknownIncrementsAreDecided(t *testing.T) {
+	doubts := strings.Repeat("INCR=?; ", 60)
+	expect(t, porcupine.Ok, time.Minute, map[string]string{"some have run": doubts + "GET=3; GET=30"})
+	expect(t, porcupine.Illegal, time.Minute, map[string]string{"one is undone": doubts + "GET=30; GET=29"})
+}
+
+func TestManyConcurrentReadsAreDecided(t *testing.T) {
+	waiting := "INCR=1; INCR=2; GET=2; " + strings.Repeat("&GET=2; ", 60)
+	expect(t, porcupine.Ok, time.Minute, map[string]string{"all are fresh": waiting + "&INCR=3"})
+	expect(t, porcupine.Illegal, time.Minute, map[string]string{"two are stale": waiting + "&GET=1; &GET=1; &GET=2"})
+}
+
 func TestAnomaliesAreRejected(t *testing.T) {
 	expect(t, porcupine.Illegal, time.Minute, map[string]string{
 		"stale read":             "SET a=OK; SET b=OK; GET=a",
