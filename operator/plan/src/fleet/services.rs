@@ -39,6 +39,7 @@ pub(super) fn plan_services(
         Some(awaited) => Some(awaited.clone()),
         None => choose_rw_target(fleet, groups, current, observed),
     };
+    let writer = writer.filter(|name| !has_left_for_candidate(name, fleet, groups, observed));
     let moved = writer.map(|writer| rw::plan_move(fleet, &writer, observed));
     let (writer, steps) = moved.unwrap_or_default();
     let writer = writer
@@ -139,6 +140,27 @@ fn early_rw_target(
         State::Opening { primary, .. } if is_safe && group.takes_clients => Some(primary.clone()),
         _ => None,
     }
+}
+
+/// Whether `-rw` has already moved from a primary to the voter that is replacing it. It does not move back if that
+/// primary answers again, because a slow one would move it with every probe.
+fn has_left_for_candidate(
+    name: &InstanceName,
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    observed: &Observed,
+) -> bool {
+    groups.iter().any(|group| match &group.decision.state {
+        State::Opening { primary, .. } => {
+            primary != name
+                && group.participants.contains(name)
+                && rw::routed(fleet, observed) == Some(primary)
+                && observed
+                    .fresh_status(primary, &fleet.timing)
+                    .is_some_and(follows_term)
+        }
+        _ => false,
+    })
 }
 
 /// Returns the present target of `-rw` while its group replaces the primary. If it answers, it holds new connections,

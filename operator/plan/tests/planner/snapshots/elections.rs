@@ -239,6 +239,21 @@ fn rw_keeps_selecting_all_voters_while_no_election_succeeds() {
 }
 
 #[test]
+fn a_slow_primary_does_not_get_rw_back_from_its_candidate() {
+    for fields in [HEALTHY, [", missed: 1", "", ""]] {
+        let switching = plan("", fields, |it| {
+            it.route_all();
+            it.claim_transfer();
+            let mut services = it.0.services.iter_mut();
+            let (_, targets) = services.find(|(it, _)| it.suffix() == "rw").unwrap();
+            *targets = vec![name(1)];
+        });
+        assert_eq!(state(&switching), "opening sm-a-1 epoch 2");
+        assert_eq!(target(&switching, "sm-rw"), "sm-a-1");
+    }
+}
+
+#[test]
 fn forwarded_clients_are_released_unless_the_service_would_bring_them_back() {
     for (head, expected) in [
         ("", Some("release -rw: sm-a-1")),
