@@ -132,8 +132,9 @@ fn early_rw_target(
     let seen = observed.instances.get(holder)?;
     let has_ended = seen.is_gone() || seen.allowance.is_refusing;
     let successor = awaited_successor(holder, fleet, groups, observed)?;
-    // In a switchover, the holder itself keeps the new connections waiting.
-    let holds_clients = follows_term(successor) && seen.missed_probes > 0;
+    // In a switchover, the holder itself keeps the new connections waiting. Even a healthy one misses hurried probes.
+    let is_silent = seen.missed_probes > 0 && seen.silent_ms >= fleet.timing.hang_ms / 2;
+    let holds_clients = follows_term(successor) && is_silent;
     let is_safe = successor.rw.is_some() && (has_ended || holds_clients);
     let group = groups.iter().find(|it| it.participants.contains(holder))?;
     match &group.decision.state {

@@ -244,6 +244,8 @@ fn a_slow_primary_does_not_get_rw_back_from_its_candidate() {
         let switching = plan("", fields, |it| {
             it.route_all();
             it.claim_transfer();
+            let now_ms = it.status(1).now_ms;
+            it.0.claims.values_mut().next().unwrap().at_ms = now_ms;
             let mut services = it.0.services.iter_mut();
             let (_, targets) = services.find(|(it, _)| it.suffix() == "rw").unwrap();
             *targets = vec![name(1)];
