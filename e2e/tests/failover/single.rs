@@ -5,7 +5,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::Report;
-use tandem_e2e::story::{Instance, Local, Story, Writers};
+use tandem_e2e::story::{Local, Story, Writers};
 
 use super::support::{
     HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, set_cut, signal_all,
@@ -94,18 +94,21 @@ fn a_key_that_the_successor_renews_survives_its_expiry_on_the_old_primary() {
     let old = report.master("a").unwrap();
     let primary = old.instance().unwrap();
     let replica = report.replica().unwrap().instance().unwrap();
-    let wait_for_keys = |instance: Instance, count: u64| {
-        let has_count = || Ok((instance.ask::<u64>(&["DBSIZE"])? == count).then_some(()));
-        wait_for("the number of keys", HEAL_TIMEOUT, has_count).unwrap();
+    let removed = || {
+        let stats: redis::InfoDict = primary.ask(&["INFO", "stats"]).unwrap();
+        stats.get::<u64>("expired_keys").unwrap()
     };
     let wait_for_sweep = || {
+        let before = removed();
         primary
             .ask::<()>(&["SET", "brief", "v", "PX", "50"])
             .unwrap();
-        wait_for_keys(primary, 1);
+        let is_removed = || Ok((removed() > before).then_some(()));
+        wait_for("a sweep", HEAL_TIMEOUT, is_removed).unwrap();
     };
     primary.ask::<()>(&["SET", "k", "v", "EX", "500"]).unwrap();
-    wait_for_keys(replica, 1);
+    let copy = || replica.ask::<Option<String>>(&["GET", "k"]);
+    wait_for("the replica's copy", HEAL_TIMEOUT, copy).unwrap();
     wait_for_sweep();
 
     set_cut(old, true);
