@@ -69,9 +69,11 @@ impl Sweeper {
             let config = instance.config.read();
             (config.member_absence_bound, config.hub)
         };
-        let mut successors = Vec::new();
-        if instance.is_writable() && silence.is_managed && !silence.is_quorum {
-            successors.extend(meta.siblings.iter().map(|it| &it.instance_id));
+        let mut successors = BTreeSet::new();
+        if instance.is_writable() && instance.is_managed() && !silence.is_quorum {
+            // A new replica is a neighbour before it is stored as a sibling. One of an earlier release is only a sibling.
+            successors.extend(instance.group_neighbours());
+            successors.extend(meta.siblings.iter().map(|it| it.instance_id.clone()));
         }
         let mut swept = SweepResult::default();
         self.hand = self.hand.wrapping_add(1);

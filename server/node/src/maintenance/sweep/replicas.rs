@@ -2,7 +2,7 @@
 //! the key there, and the removal would undo that when this instance returns.
 
 use crate::replication::Links;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::{Dot, Object, VersionVector};
 use tandem_proto::InstanceId;
 use tandem_store::Database;
@@ -29,9 +29,14 @@ pub(super) struct ReplicaRecords(BTreeMap<InstanceId, Bounds>);
 
 impl ReplicaRecords {
     /// Reads the acknowledgements of the replicas that could be promoted, and forgets all others.
-    pub(super) fn update(&mut self, links: &Links, database: &Database, replicas: &[&InstanceId]) {
-        self.0.retain(|id, _| replicas.contains(&id));
-        for &id in replicas {
+    pub(super) fn update(
+        &mut self,
+        links: &Links,
+        database: &Database,
+        replicas: &BTreeSet<InstanceId>,
+    ) {
+        self.0.retain(|id, _| replicas.contains(id));
+        for id in replicas {
             if let Some(acknowledged) = links.acknowledged_by(id, database) {
                 let bounds = Bounds {
                     acknowledged,
