@@ -9,7 +9,8 @@ use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Address, Epoch, ServerId};
 
 fn route(revision: u64, holder: &str) -> Route {
-    let (host, port) = (holder.into(), 5379);
+    let host = holder.into();
+    let port = 5379;
     Route {
         revision,
         epoch: Epoch::NONE,
@@ -24,7 +25,9 @@ fn holder() -> Routing {
 
 #[test]
 fn only_a_planned_move_drains() {
-    let (mut planned, mut unplanned, mut informed) = (holder(), holder(), holder());
+    let mut planned = holder();
+    let mut unplanned = holder();
+    let mut informed = holder();
     planned.adopt(route(4, "b"), true, 0).unwrap();
     unplanned.adopt(route(4, "b"), false, 0).unwrap();
     assert!(informed.learn(&route(4, "b")));

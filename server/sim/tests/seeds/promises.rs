@@ -153,8 +153,12 @@ impl World {
             return Ok(());
         }
         // An instance needs two of three signs to tell that a request is old: its own absence, the end of the
-        // connection, and news of another master that has taken over.
-        let (arrival, has_moved) = (winner.arrival, winner.at != retry.at && !winner.is_cut_off);
+        // connection, and news of another master that has taken over. There is no such news for an instance that was
+        // promoted again after the retry.
+        let origin = winner.dot.0;
+        let is_back = origin.server_id == retry.dot.0.server_id && origin.epoch > retry.dot.0.epoch;
+        let has_moved = winner.at != retry.at && !winner.is_cut_off && !is_back;
+        let arrival = winner.arrival;
         let signs = [arrival.follows_absence, arrival.has_closed, has_moved];
         if signs.iter().filter(|sign| **sign).count() < 2 {
             return Ok(());
