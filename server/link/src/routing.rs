@@ -1,7 +1,8 @@
 //! Decides where the connections to the `rw-port` of an instance go, so that their clients write to one master at a
 //! time, however stale their routes are.
 //!
-//! The operator names one *holder* in a [`Route`]. Only the holder serves the port, and all others forward to it.
+//! The operator names one *holder* in a [`Route`](tandem_proto::status::Route). Only the holder serves the port, and all
+//! others forward to it.
 //!
 //! ```text
 //! Closed ─ named ─▶ Opening ─ has the former holder's writes ─▶ Open ─ a planned move ─▶ Draining ─▶ Closed
