@@ -135,9 +135,10 @@ pub(super) fn reconcile_voters(
     let Some(leader) = primary.leader() else {
         return;
     };
-    let is_bound = primary.charter().is_some_and(Charter::is_in_force);
+    let is_in_force = primary.charter().is_some_and(Charter::is_in_force);
+    let is_bound = primary.charter().is_some_and(Charter::is_binding);
     let has_arrived = leader.voters.earlier.is_empty()
-        && if is_bound {
+        && if is_in_force {
             let claimed = electorate.voters().current;
             let pending = leader.pending.iter().filter(|it| it.mode.is_binding());
             let mut sets = pending.map(|it| &it.voters).chain([&leader.voters.current]);
@@ -151,6 +152,7 @@ pub(super) fn reconcile_voters(
     } else if let Some(next) = primary.charter().and(electorate.including(&leader.voters)) {
         next
     } else if !is_bound && leader.voters.version < electorate.version {
+        // This cannot wait for the end of a transitional charter, which needs a majority of the appointed voters.
         decision.repairs.push(Step::SetVoters {
             instance: claim.instance.clone(),
             epoch: claim.epoch,

@@ -405,6 +405,25 @@ fn async_mode_ends_the_elections_first_or_outruns_their_epochs() {
 }
 
 #[test]
+fn the_claim_appoints_voters_under_a_transitional_charter_but_not_under_a_binding_one() {
+    let appoints = |mode: ElectionMode| {
+        let planned = plan("", HEALTHY, |it| {
+            it.set_mode(mode);
+            it.charters(|charter| charter.is_transitional = !mode.is_binding());
+            it.lose_volume(2);
+            let claim = it.0.claims.values_mut().next().unwrap();
+            let electorate = claim.electorate.as_mut().unwrap();
+            let mut seats = electorate.seats.clone();
+            seats.insert(name(2), "new2".into());
+            *electorate = electorate.with_seats(seats);
+        });
+        steps(&planned).contains(&"voters sm-a-0: sm-a-0 sm-a-1 new2".to_owned())
+    };
+    assert!(appoints(ElectionMode::Appointed));
+    assert!(!appoints(ElectionMode::Automatic));
+}
+
+#[test]
 fn a_leader_overrides_its_charter_only_if_no_other_majority_can_exist() {
     let healed = plan("", HEALTHY, |it| (1..3).for_each(|at| it.lose_volume(at)));
     assert_eq!(
