@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 25] = [
+const FOUND: &[(u64, &str)] = &[
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -106,11 +106,19 @@ const FOUND: [(u64, &str); 25] = [
         1_000_004_756,
         "the failed log of a partition that had left was not reported",
     ),
+    (
+        2_000_002_476,
+        "a leader remembered records that its full resync had discarded, so the volume seemed to be restored",
+    ),
+    (
+        2_000_003_367,
+        "a transitional charter waited for a lost voter, whose replacement waited for the end of that charter",
+    ),
 ];
 
 #[test]
 fn seeds_that_once_failed_pass() {
-    for (seed, what) in FOUND {
+    for &(seed, what) in FOUND {
         let ended = attempt(seed, Sabotage::None);
         assert!(ended.is_ok(), "seed {seed} ({what}): {ended:?}");
     }

@@ -43,6 +43,8 @@ pub(super) struct DatabaseProgress {
     /// Whether the receiver has switched to the state of a full resync. From then on it gets only
     /// the records that it lacks.
     pub(super) has_switched: bool,
+    /// Whether that switch discards its records. The view keeps them, because it describes the run that ends there.
+    pub(super) is_overwritten: bool,
     /// Its answer to `FullQuery`, until the scan begins.
     pub(super) bookmark: Option<Vec<u8>>,
     /// Its answers to outlines, until their slices are sent.
@@ -77,6 +79,7 @@ impl DatabaseProgress {
             window,
             state: LinkState::Streaming,
             has_switched: false,
+            is_overwritten: false,
             bookmark: None,
             requests: VecDeque::new(),
             open_outlines: 0,
@@ -431,11 +434,12 @@ impl Receiver {
         .unwrap_or(false)
     }
 
-    /// Returns the records that the receiver has acknowledged; `None` during a full resync.
+    /// Returns the records that the receiver has acknowledged; `None` during a full resync, and for the rest of a link
+    /// that has overwritten its data.
     pub fn acknowledged(&self, database: &Database) -> Option<VersionVector> {
         let held = database.commit().history.vv.clone();
         self.progress(database.number, |progress| {
-            if progress.is_filling() {
+            if progress.is_filling() || progress.is_overwritten {
                 return None;
             }
             let view = progress.view.lock();

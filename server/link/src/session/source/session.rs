@@ -8,7 +8,7 @@ use super::settings::SourceSettings;
 use crate::clock::Now;
 use crate::earlier::Version;
 use crate::message::WelcomeDatabase;
-use crate::message::{Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
+use crate::message::{FullMode, Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
 use crate::reservations::Owner;
 use crate::session::endpoint::{Endpoint, count};
 use crate::session::handshake::Held;
@@ -208,6 +208,7 @@ impl SourceSession {
             now,
         );
         progress.state = state_of(verdict);
+        progress.is_overwritten = *verdict == Verdict::Full(FullMode::Overwrite);
         self.receiver.enter(progress);
 
         let known = view.lock().clone();
