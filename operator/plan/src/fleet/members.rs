@@ -50,24 +50,50 @@ pub(super) fn plan_members(
             }
             continue;
         }
-        let is_gone = |id: &InstanceId| ids_of_group.as_ref().is_some_and(|ids| !ids.contains(id));
-        // A replica learns only of its primaries. Once it is promoted, a move has to wait for all the others too.
-        let is_unknown =
-            |id: &InstanceId| *id != status.instance_id && !status.siblings.contains(id);
-        let lacks_any = fleet.is_shard() && ids_of_group.iter().flatten().any(is_unknown);
-        let is_outdated = lacks_any || status.siblings.iter().any(is_gone);
-        if listed != wanted || is_outdated {
+        let complete = ids_of_group.clone();
+        let instances = complete
+            .or_else(|| extended_ids(status, group, observed))
+            .filter(|ids| needs_list(fleet, status, ids));
+        if listed != wanted || instances.is_some() {
             steps.push(Step::Members {
                 instance: name.clone(),
                 server_ids: wanted,
-                instances: ids_of_group
-                    .clone()
-                    .filter(|_| is_outdated)
-                    .unwrap_or_default(),
+                instances: instances.unwrap_or_default(),
             });
         }
     }
     steps
+}
+
+/// Whether an instance has to be told that its group consists of `ids`.
+///
+/// A replica learns only of the primaries that it has followed. Once it is promoted, it has to wait for all the others
+/// too. One of them may have been the primary meanwhile, and its origin must stay open until its writes have arrived
+/// (rule 10).
+///
+/// An instance is told after its first link, which completes the list in a group of two. A shard does not wait for
+/// that, because its moves depend on the list too.
+fn needs_list(fleet: &Fleet, status: &InstanceStatus, ids: &[InstanceId]) -> bool {
+    let is_unknown = |id: &InstanceId| *id != status.instance_id && !status.siblings.contains(id);
+    let is_due = fleet.is_shard() || !status.siblings.is_empty();
+    (is_due && ids.iter().any(is_unknown)) || status.siblings.iter().any(|id| !ids.contains(id))
+}
+
+/// Returns the siblings of an instance and the last known ids of its group. While a volume is silent, the list only grows.
+fn extended_ids(
+    status: &InstanceStatus,
+    group: &GroupState<'_>,
+    observed: &Observed,
+) -> Option<Vec<InstanceId>> {
+    // An instance that has never linked waits for the complete list.
+    if status.siblings.is_empty() {
+        return None;
+    }
+    let mut ids: BTreeSet<&InstanceId> = status.siblings.iter().collect();
+    for name in &group.participants {
+        ids.insert(&observed.instances.get(name)?.last_status()?.instance_id);
+    }
+    Some(ids.into_iter().cloned().collect())
 }
 
 /// Returns the server ids that the master of the hub lists, if it answers and has a list.

@@ -197,8 +197,8 @@ instances:
 }
 
 #[test]
-fn only_in_a_shard_every_replica_is_told_of_the_others() {
-    for is_shard in [false, true] {
+fn every_replica_is_told_of_the_others_even_if_one_is_silent() {
+    for (is_shard, fault) in [(true, ""), (false, ""), (false, ", age: 5000, missed: 20")] {
         let plan = single_plan_of(&format!(
             "
 spec: {{sync: {{mode: Async}}}}
@@ -207,13 +207,12 @@ claims: {{a: {{epoch: 1, instance: sm-a-0}}}}
 instances:
   sm-a-0: {{role: primary, epoch: 1, members: [1], siblings: [sm-a-1, sm-a-2]}}
   sm-a-1: {{role: replica, epoch: 1, members: [1], follows: sm-a-0, siblings: [sm-a-0]}}
-  sm-a-2: {{role: replica, epoch: 1, members: [1], follows: sm-a-0, siblings: [sm-a-0, sm-a-1]}}
+  sm-a-2: {{role: replica, epoch: 1, members: [1], follows: sm-a-0, siblings: [sm-a-0, sm-a-1]{fault}}}
 "
         ));
         let mut lists = steps(&plan);
         lists.retain(|it| it.starts_with("members"));
-        let expected = is_shard.then_some("members sm-a-1: 1, instances sm-a-0 sm-a-1 sm-a-2");
-        assert_eq!(lists, expected.as_slice());
+        assert_eq!(lists, ["members sm-a-1: 1, instances sm-a-0 sm-a-1 sm-a-2"]);
     }
 }
 
