@@ -16,7 +16,7 @@ use super::state::GroupState;
 use crate::detection::Testimony;
 use crate::events::{Event, Reason};
 use crate::group::Decision;
-use crate::observed::{Observed, accepts_writes};
+use crate::observed::{Observed, accepts_writes, defect};
 use crate::reach::{has_answers, is_out_of_reach};
 use crate::state::State;
 use crate::step::Step;
@@ -277,6 +277,12 @@ fn choose_rw_target(
     };
     let writing = || usable.iter().copied().filter(|name| may_write(name));
     let complete = writing().filter(|name| is_complete(name));
+    // A new quorum accepts writes once its voters follow. The first master to get there takes `-rw`, and keeps it.
+    let has_choice = current.is_none() && groups.iter().filter(|it| it.takes_clients).count() > 1;
+    let is_premature = |name: &InstanceName| {
+        let status = observed.fresh_status(name, &fleet.timing);
+        has_choice && status.is_some_and(|it| !it.writable && defect(it).is_none())
+    };
     current
         .filter(|name| stays(name))
         .or_else(|| complete.min_by_key(is_foreign))
@@ -284,7 +290,7 @@ fn choose_rw_target(
         .or_else(|| writing().next().and(current))
         // No primary accepts writes (full disks). Keep the target, so that reads work and writes get a clear error.
         .or_else(|| usable.iter().copied().find(|name| Some(*name) == current))
-        .or_else(|| usable.first().copied())
+        .or_else(|| usable.iter().copied().find(|name| !is_premature(name)))
         .cloned()
 }
 
