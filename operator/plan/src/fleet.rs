@@ -39,6 +39,7 @@ pub(crate) use groups::LAGGING_MS;
 pub use invalid::InvalidSpec;
 pub(crate) use members::hub_members;
 pub use plan::plan;
+pub use rw::may_be_unseen_heir;
 pub(crate) use server_ids::assign;
 pub(crate) use settings::{Topology, check_count};
 pub use specification::{

@@ -167,8 +167,8 @@ pub enum Step {
         route: Route,
         /// Instances that may serve those clients now. They stop first, and the new holder waits for their writes.
         from: Vec<InstanceName>,
-        /// Other voters that could inherit the former route. They learn the new one before the port opens.
-        voters: Vec<InstanceName>,
+        /// Other voters that could inherit the former route, with their ids. They learn the new one before the port opens.
+        voters: Vec<(InstanceName, InstanceId)>,
         /// Whether the clients can stay with the old holder. If so, the step fails rather than miss a write.
         is_planned: bool,
     },

@@ -22,7 +22,8 @@ use crate::instance_client::{self, InstanceClient};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 const CATCH_UP_PERIOD: Duration = Duration::from_millis(5);
 
-/// Longest wait for a voter to take the route. One that misses it learns it from the new holder.
+/// Longest wait for a voter to take the route, unless it may have been elected. One that misses the route learns it
+/// from the new holder.
 pub(super) const VOTER_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Failure of a move.
@@ -50,16 +51,20 @@ pub(super) async fn begin(
 }
 
 /// Moves the clients of the `former` holders to `holder`. A planned move fails rather than miss one of their writes.
+/// Returns the statuses of those that have stopped serving.
 pub(super) async fn release(
     holder: &mut InstanceClient,
     former: &mut [InstanceClient],
     route: &Route,
     is_planned: bool,
-) -> Result<(), MoveError> {
+) -> Result<Vec<InstanceStatus>, MoveError> {
+    let mut released = Vec::new();
     for client in former {
         let handed_over = async {
             client.release_rw(route).await?;
-            catch_up(holder, &client.status().await?).await
+            let status = client.status().await?;
+            released.push(status.clone());
+            catch_up(holder, &status).await
         };
         match handed_over.await {
             Err(error) if !is_planned => {
@@ -68,7 +73,7 @@ pub(super) async fn release(
             outcome => outcome?,
         }
     }
-    Ok(())
+    Ok(released)
 }
 
 async fn catch_up(holder: &mut InstanceClient, source: &InstanceStatus) -> Result<(), MoveError> {

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use tandem_api::InstanceName;
+use tandem_plan::fleet::may_be_unseen_heir;
 use tandem_plan::outcome::DesiredInstance;
 use tandem_plan::step::QuorumPromotion;
 use tandem_plan::{Address, Claim, Peer, Resync, Step};
 use tandem_proto::admin::{AdminCommand, QuorumCommand};
 use tandem_proto::status::{InstanceStatus, Route};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 use super::rw::{self, MoveError};
 use crate::error::{BoxError, chain};
@@ -152,7 +153,7 @@ impl<R: Runtime> StepTask<R> {
                 voters,
                 is_planned,
                 ..
-            } => self.take_rw(route, from, voters, *is_planned).await?,
+            } => Box::pin(self.take_rw(route, from, voters, *is_planned)).await?,
             Step::ReleaseRw { route, .. } => self.own().await?.release_rw(route).await?,
             Step::ForwardRw { route, .. } => self.own().await?.set_route(route).await?,
             Step::Configure { settings, .. } => {
@@ -202,7 +203,7 @@ impl<R: Runtime> StepTask<R> {
         &self,
         route: &Route,
         from: &[InstanceName],
-        voters: &[InstanceName],
+        voters: &[(InstanceName, InstanceId)],
         is_planned: bool,
     ) -> Result<(), StepError> {
         let mut former = Vec::new();
@@ -216,25 +217,62 @@ impl<R: Runtime> StepTask<R> {
         }
         let mut holder = self.own().await?;
         rw::begin(&mut holder, &mut former, route, is_planned).await?;
-        rw::release(&mut holder, &mut former, route, is_planned).await?;
-
-        let mut notices = Vec::new();
-        for name in voters {
-            let notice = self.tell_voter(name, route);
-            notices.push(tokio::time::timeout(rw::VOTER_TIMEOUT, notice));
-        }
-        let answers = join_all(notices).await;
-        let mut heirs: Vec<InstanceClient> = answers.into_iter().flatten().flatten().collect();
+        let informed = rw::release(&mut holder, &mut former, route, is_planned).await?;
+        let mut heirs = self
+            .tell_voters(voters, route, informed, is_planned)
+            .await?;
         rw::release(&mut holder, &mut heirs, route, is_planned).await?;
         Ok(holder.open_rw(route.revision).await?)
     }
 
-    /// Sends a route to a voter. Returns its client if it was elected meanwhile, and so may have served `-rw`.
-    async fn tell_voter(&self, name: &InstanceName, route: &Route) -> Option<InstanceClient> {
-        let mut client = self.client(name, COMMAND_TIMEOUT).await.ok()?;
-        client.set_route(route).await.ok()?;
-        let status = client.status().await.ok()?;
-        status.writable.then_some(client)
+    /// Sends a route to the voters. Returns the clients of those that were elected meanwhile, and so may have served
+    /// `-rw`. A silent one that may be among them gets as much time as a former holder.
+    async fn tell_voters(
+        &self,
+        voters: &[(InstanceName, InstanceId)],
+        route: &Route,
+        mut informed: Vec<InstanceStatus>,
+        is_planned: bool,
+    ) -> Result<Vec<InstanceClient>, StepError> {
+        let mut notices = Vec::new();
+        for (name, _) in voters {
+            let notice = self.tell_voter(name, route);
+            notices.push(tokio::time::timeout(rw::VOTER_TIMEOUT, notice));
+        }
+        let mut heirs = Vec::new();
+        for (client, status) in join_all(notices).await.into_iter().flatten().flatten() {
+            heirs.extend(status.writable.then_some(client));
+            informed.push(status);
+        }
+
+        for (name, id) in voters {
+            if !may_be_unseen_heir(id, &informed, is_planned) {
+                continue;
+            }
+            tracing::info!(voter = %name, "-rw waits for a voter that may have been elected");
+            match self.tell_voter(name, route).await {
+                Ok((client, status)) => {
+                    heirs.extend(status.writable.then_some(client));
+                    informed.push(status);
+                }
+                Err(error) if is_planned => return Err(error),
+                Err(error) => {
+                    tracing::warn!(voter = %name, error = %chain(&error), "-rw moves without the voter");
+                }
+            }
+        }
+        Ok(heirs)
+    }
+
+    async fn tell_voter(
+        &self,
+        name: &InstanceName,
+        route: &Route,
+    ) -> Result<(InstanceClient, InstanceStatus), StepError> {
+        let mut client = self.client(name, COMMAND_TIMEOUT).await?;
+        client.set_route(route).await?;
+        let status = client.status().await?;
+        Ok((client, status))
     }
 
     async fn meet(&self, others: &[InstanceName]) -> Result<(), StepError> {

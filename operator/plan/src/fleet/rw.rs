@@ -16,9 +16,9 @@ use std::collections::BTreeMap;
 
 use tandem_api::InstanceName;
 use tandem_api::instances::RwTargets;
-use tandem_proto::Epoch;
 use tandem_proto::status::quorum::Charter;
 use tandem_proto::status::{InstanceStatus, Route};
+use tandem_proto::{Epoch, InstanceId};
 
 use super::specification::Fleet;
 use crate::observed::{Address, Observed, accepts_writes};
@@ -242,7 +242,9 @@ fn take_step(
             && (is_named || former == Some(name.group()))
             && from.iter().all(|(other, _)| other != name)
     });
-    let voters = voters.map(|(name, _)| name.clone()).collect();
+    let voters = voters
+        .map(|(name, status)| (name.clone(), status.instance_id.clone()))
+        .collect();
     let can_stay =
         |(name, status): &(_, &InstanceStatus)| routed == Some(*name) && accepts_writes(status);
     Some(Step::TakeRw {
@@ -252,4 +254,26 @@ fn take_step(
         is_planned: from.iter().any(can_stay),
         from: from.into_iter().map(|(name, _)| name.clone()).collect(),
     })
+}
+
+/// Whether a move has to keep waiting for a voter, because it may have inherited the former route. `informed` has the
+/// statuses of the instances that have taken the new one.
+///
+/// An heir has the promises of a majority, so a majority that has promised to others rules it out. A move after a
+/// failure cannot expect a majority to answer. It waits only for a voter that is known to have a promise.
+pub fn may_be_unseen_heir(
+    voter: &InstanceId,
+    informed: &[InstanceStatus],
+    is_planned: bool,
+) -> bool {
+    let is_informed = |id: &InstanceId| informed.iter().any(|it| it.instance_id == *id);
+    if is_informed(voter) {
+        return false;
+    }
+    let mut promises = informed.iter().filter_map(|it| it.quorum.as_ref());
+    let has_promise = promises.any(|it| it.promised_to == *voter);
+    let mut charters = informed.iter().filter_map(InstanceStatus::charter);
+    let is_ruled_out =
+        charters.any(|it| it.voters.contains(voter) && it.voters.has_majorities(is_informed));
+    has_promise || (is_planned && !is_ruled_out)
 }

@@ -138,9 +138,11 @@ impl World {
                     {
                         task.subtasks.insert(1, *release);
                     }
+                    task.informed.push(*voter);
                     Ok(())
                 }
                 (Ok(Reply::Status(source)), None) => {
+                    task.informed.push((*source).clone());
                     task.awaited = Some((*source, self.now_ms + CATCH_UP_MS));
                     Ok(())
                 }
@@ -158,14 +160,16 @@ impl World {
                 done?;
             }
         }
+        task.skip_needless_retries();
         let (to, commands) = match task.subtasks.front() {
             Some(_) if task.awaited.is_some() => (task.at, vec![Command::Status]),
             Some(subtask) => (subtask.to, subtask.commands.clone()),
             None => return Poll::Ready(Ok(())),
         };
+        let next = &task.subtasks[0];
         let timeout_ms = match task.step {
             Step::Promote { .. } | Step::Fence { .. } | Step::Follow { .. } => 4_000 + COLLECT_MS,
-            _ if task.subtasks[0].if_elected.is_some() => VOTER_TIMEOUT_MS,
+            _ if next.if_elected.is_some() && next.retried_voter.is_none() => VOTER_TIMEOUT_MS,
             _ => TIMEOUT_MS,
         };
         task.call = Some(self.call((OPERATOR, to), commands, timeout_ms));

@@ -4,10 +4,11 @@ use crate::call::{CallId, Command, Nomination};
 use std::collections::VecDeque;
 use tandem_api::InstanceName;
 use tandem_link::FullMode;
+use tandem_plan::fleet::may_be_unseen_heir;
 use tandem_plan::{Resync, Step};
-use tandem_proto::Epoch;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::quorum::Authority;
+use tandem_proto::{Epoch, InstanceId};
 
 /// Commands for one instance. If the last one returns a status, the step waits until its own instance has the writes
 /// that this shows.
@@ -19,6 +20,8 @@ pub(crate) struct Subtask {
     pub(crate) is_optional: bool,
     /// Set for a voter that only learns a route. This follows if its status shows that it was elected meanwhile.
     pub(crate) if_elected: Option<Box<Self>>,
+    /// Set for the second attempt to reach a voter, which is made only if it may have been elected.
+    pub(crate) retried_voter: Option<InstanceId>,
 }
 
 /// A step that is being carried out.
@@ -31,6 +34,8 @@ pub(crate) struct Task {
     pub(crate) call: Option<CallId>,
     /// The status whose writes it waits for, and until when.
     pub(crate) awaited: Option<(InstanceStatus, u64)>,
+    /// The statuses of the former holders and the voters that have answered.
+    pub(crate) informed: Vec<InstanceStatus>,
 }
 
 impl Task {
@@ -42,6 +47,7 @@ impl Task {
             commands,
             is_optional,
             if_elected: None,
+            retried_voter: None,
         };
         let mut subtasks = VecDeque::from([subtask(at, commands(step, index)?, false)]);
         if let Step::TakeRw {
@@ -65,15 +71,15 @@ impl Task {
                 }
                 subtasks.push_back(release(former));
             }
-            for voter in voters.iter().map(index) {
-                subtasks.push_back(Subtask {
-                    if_elected: Some(release(voter).into()),
-                    ..subtask(
-                        voter,
-                        vec![Command::SetRw(route.clone()), Command::Status],
-                        true,
-                    )
-                });
+            for is_retry in [false, true] {
+                for (name, id) in voters {
+                    let commands = vec![Command::SetRw(route.clone()), Command::Status];
+                    subtasks.push_back(Subtask {
+                        if_elected: Some(release(index(name)).into()),
+                        retried_voter: is_retry.then(|| id.clone()),
+                        ..subtask(index(name), commands, !(is_retry && *is_planned))
+                    });
+                }
             }
             subtasks.push_back(subtask(at, vec![Command::OpenRw(route.revision)], false));
         }
@@ -83,7 +89,19 @@ impl Task {
             subtasks,
             call: None,
             awaited: None,
+            informed: Vec::new(),
         })
+    }
+
+    /// Drops the next attempts to reach voters that have answered, or cannot have been elected.
+    pub(crate) fn skip_needless_retries(&mut self) {
+        while let Some(next) = self.subtasks.front()
+            && let Some(voter) = &next.retried_voter
+            && let Step::TakeRw { is_planned, .. } = self.step
+            && !may_be_unseen_heir(voter, &self.informed, is_planned)
+        {
+            self.subtasks.pop_front();
+        }
     }
 }
 

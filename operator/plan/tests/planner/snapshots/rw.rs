@@ -1,6 +1,11 @@
 //! Moves of `-rw` between instances that have a port for its clients.
 
-use super::fixture::plan_of;
+use tandem_api::InstanceName;
+use tandem_plan::fleet::may_be_unseen_heir;
+use tandem_proto::status::InstanceStatus;
+use tandem_proto::status::quorum::{Charter, QuorumStatus};
+
+use super::fixture::{answering, plan_of};
 use super::inspect::{reason, state, steps, target};
 use super::pair::{FIRST_CLAIMS, HEALTHY_PAIR, SWITCHOVER, pair, world};
 
@@ -176,4 +181,50 @@ instances:
     assert!(steps(&before).contains(&"take -rw: dm-b-0".to_owned()));
     assert_ne!(target(&before, "dm-rw"), "dm-b-0");
     assert_eq!(target(&plan_at(2048), "dm-rw"), "dm-b-0");
+}
+
+#[test]
+fn the_first_holder_is_the_first_master_that_accepts_writes_unless_the_disks_are_full() {
+    let steps_with = |first: &str, second: &str| {
+        let fields =
+            [first, "", second, ""].map(|it| format!("{it}, rw: {{port: 5379, is_open: false}}"));
+        let mut all = steps(&plan_of(&pair(FIRST_CLAIMS, fields)));
+        all.retain(|it| it.contains("-rw"));
+        all
+    };
+    let starting = ", read_only: true";
+    let full = ", volume_full: true";
+    assert_eq!(steps_with(starting, starting), [""; 0]);
+    assert_eq!(steps_with(starting, ""), ["take -rw: dm-b-0"]);
+    assert_eq!(steps_with(full, full), ["take -rw: dm-a-0"]);
+}
+
+/// Returns the status of one of the three voters of slot `a`.
+fn voter(name: &str, promised_to: &str) -> InstanceStatus {
+    let seen = answering(&InstanceName::parse(name).expect("a name"));
+    let mut charter = Charter::default();
+    charter.voters.current = vec!["dm-a-0".into(), "dm-a-1".into(), "dm-a-2".into()];
+    let mut status = seen.answer.expect("an answer").status;
+    status.quorum = Some(QuorumStatus {
+        charter: Some(Box::new(charter)),
+        promised_to: promised_to.into(),
+        ..QuorumStatus::default()
+    });
+    status
+}
+
+#[test]
+fn a_move_waits_for_a_silent_voter_that_may_have_been_elected() {
+    for (other, waits_if_planned, waits_after_failure) in [
+        (Some(voter("dm-a-2", "dm-a-0")), false, false),
+        (Some(voter("dm-a-2", "dm-a-1")), true, true),
+        (Some(voter("dm-a-1", "dm-a-1")), false, false),
+        (None, true, false),
+    ] {
+        let mut informed = vec![voter("dm-a-0", "dm-a-0")];
+        informed.extend(other);
+        let waits = |is_planned| may_be_unseen_heir(&"dm-a-1".into(), &informed, is_planned);
+        assert_eq!(waits(true), waits_if_planned);
+        assert_eq!(waits(false), waits_after_failure);
+    }
 }
