@@ -9,14 +9,14 @@ use crate::instance::Instance;
 use crate::instance::routing::Destination;
 use crate::state::server::Server;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::routing::FORWARD_MS;
 use tandem_proto::Side;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
+use tokio::net::{TcpStream, lookup_host};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
@@ -111,21 +111,40 @@ async fn reach(
         let port = instance.config.read().port_on(side, holder.port);
         let port = port.ok_or(io::ErrorKind::AddrNotAvailable)?;
         let is_voter = instance.quorum.is_bound();
-        // An instance with a new volume can learn a route to its predecessor, whose address it has.
-        let is_own =
-            port == local.port() && holder.host.parse::<IpAddr>() == Ok(local.ip().to_canonical());
-        if !is_own && (!is_voter || may_connect(instance)) {
+        if !is_voter || may_connect(instance) {
             let connected = tokio::select! {
-                connected = TcpStream::connect((holder.host.as_str(), port)) => connected,
+                connected = connect_elsewhere(&holder.host, port, local) => connected,
                 // The address of a deleted pod does not answer at all.
                 _ = destination.changed() => Err(io::ErrorKind::Interrupted.into()),
             };
-            if connected.is_ok() || !is_voter {
-                return connected.map(Some);
+            match connected {
+                Ok(Some(stream)) => return Ok(Some(stream)),
+                Err(error) if !is_voter => return Err(error),
+                Ok(None) | Err(_) => {}
             }
         }
         drop(timeout(RETRY_PAUSE, destination.changed()).await);
     }
+}
+
+/// Connects to the holder, or returns `None` if its host and port lead to `local`, where the client has arrived.
+///
+/// An instance with a new volume can learn a route to its predecessor, whose name or address it has. If the client has
+/// used another address of this instance, it is forwarded once, and that connection is then recognised.
+async fn connect_elsewhere(
+    host: &str,
+    port: u16,
+    local: SocketAddr,
+) -> io::Result<Option<TcpStream>> {
+    let addresses: Vec<SocketAddr> = lookup_host((host, port)).await?.collect();
+    let is_own = |address: &SocketAddr| {
+        let ip = address.ip().to_canonical();
+        ip.is_unspecified() || ip == local.ip().to_canonical()
+    };
+    if port == local.port() && addresses.iter().any(is_own) {
+        return Ok(None);
+    }
+    TcpStream::connect(addresses.as_slice()).await.map(Some)
 }
 
 /// Whether a voter has joined its group, and can rely on the address of the holder. That of a missing one may belong to
@@ -204,5 +223,21 @@ async fn relay_requests(
             return Ok(());
         }
         holder.write_all(&buffer[..count]).await?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::connect_elsewhere;
+    use std::net::TcpListener;
+
+    #[tokio::test]
+    async fn an_instance_recognises_itself_by_any_form_of_its_address() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let local = listener.local_addr().unwrap();
+        for host in ["127.0.0.1", "::ffff:127.0.0.1", "localhost"] {
+            let connected = connect_elsewhere(host, local.port(), local).await;
+            assert!(connected.unwrap().is_none(), "{host}");
+        }
     }
 }
