@@ -198,6 +198,12 @@ impl InstanceStatus {
         self.quorum.as_ref()?.charter.as_deref()
     }
 
+    /// Returns the epoch of a charter that has ended the elections. No leader of an earlier epoch can begin them again.
+    pub fn dissolved_epoch(&self) -> Epoch {
+        let ended = self.charter().filter(|it| !it.is_in_force());
+        ended.map_or(Epoch::NONE, |it| it.stamp.term.epoch)
+    }
+
     /// Returns the state of the instance as the primary of a quorum.
     pub fn leader(&self) -> Option<&LeaderStatus> {
         self.quorum.as_ref()?.leader.as_ref()

@@ -292,10 +292,12 @@ pub(super) fn claim_history<'a>(
     let is_bound = charters
         .max_by_key(|it| it.stamp)
         .is_some_and(Charter::is_in_force);
+    let dissolved = statuses.clone().map(InstanceStatus::dissolved_epoch);
     let promised = statuses.filter_map(|status| Some(status.quorum.as_ref()?.promised.epoch));
     // A claim that returned to its leader is below that of the failed switchover.
     let passed = claim.iter().flat_map(|it| &it.passed).map(|it| it.epoch);
     let mut highest = promised
+        .chain(dissolved)
         .chain(passed)
         .fold(highest_epoch(group, claim, observed), Epoch::max);
     if is_bound && electorate.is_none() && claim.is_none_or(|it| it.electorate.is_some()) {

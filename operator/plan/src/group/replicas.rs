@@ -31,7 +31,9 @@ pub(super) fn serve(
             group.is_quorum.then(|| first_seats(group, observed, clock)),
             Cause::ModeChanged,
         )
-    } else if shuts_out_an_instance(group, claim, observed, clock) {
+    } else if shuts_out_an_instance(group, claim, observed, clock)
+        || is_overridden(claim, observed, clock)
+    {
         (claim.electorate.clone(), Cause::EpochUsed)
     } else {
         return decision;
@@ -63,6 +65,16 @@ fn shuts_out_an_instance(
     let charter = primary.and_then(InstanceStatus::charter);
     let mut statuses = observed.fresh_statuses(group.desired, clock.timing);
     !charter.is_some_and(Charter::is_binding) && statuses.any(|it| has_moved_on(it, claim))
+}
+
+/// Whether a promotion to Async mode has ended the elections without replacing the leader, which cannot issue a charter
+/// until it has a later epoch.
+fn is_overridden(claim: &Claim, observed: &Observed, clock: Clock<'_>) -> bool {
+    let primary = observed.fresh_status(&claim.instance, clock.timing);
+    primary.is_some_and(|it| {
+        let has_majority = it.leader().is_some_and(|leader| !leader.has_lost_majority);
+        has_majority && it.dissolved_epoch() > claim.epoch
+    })
 }
 
 /// Points all reachable replicas at the primary, and fences any former primary.

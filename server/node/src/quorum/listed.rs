@@ -146,7 +146,7 @@ impl Roll {
     pub(crate) fn next_epoch(&self) -> Epoch {
         let known = self
             .answers()
-            .map(|(_, it)| it.epoch.max(promised(it).epoch));
+            .map(|(_, it)| it.epoch.max(promised(it).epoch).max(it.dissolved_epoch()));
         known.max().unwrap_or(Epoch::NONE).next()
     }
 

@@ -187,6 +187,17 @@ fn a_group_elects_while_all_its_voters_can() {
 }
 
 #[test]
+fn a_leader_gets_an_epoch_above_a_failed_promotion_that_has_ended_the_elections() {
+    let ended = plan("", HEALTHY, |it| {
+        it.set_mode(ElectionMode::Appointed);
+        it.charters(|charter| charter.stamp.term = term(7));
+    });
+    let claim = &ended.groups[0].claim.as_ref().expect("a new claim").claim;
+    assert_eq!(claim.instance, name(0));
+    assert_eq!(claim.epoch, Epoch(8));
+}
+
+#[test]
 fn priorities_follow_the_ranking_of_the_planner() {
     let fields = ["", ", priority: 0", ", placement: {leaving: drained}"];
     assert_eq!(
