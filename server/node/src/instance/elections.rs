@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use tandem_link::election::Report;
 use tandem_lock::{Mutex, order};
 use tokio::sync::Notify;
+use tokio::task::block_in_place;
 
 /// The inputs of the elector that other threads provide, and its latest report.
 #[derive(Debug, Default)]
@@ -23,6 +24,9 @@ pub(crate) struct Elections {
     /// The `stat` files of the I/O threads.
     workers: Mutex<Vec<PathBuf>, order::Innermost>,
     promotions: AtomicUsize,
+    /// Number of calls of [`watch_disk`](Self::watch_disk) that have begun, and that have ended.
+    stores_begun: AtomicU64,
+    stores_ended: AtomicU64,
 }
 
 /// Marks a candidacy, or the departure of a primary, as running. The elector does not stand until it is dropped.
@@ -44,6 +48,21 @@ impl Elections {
 
     pub(crate) fn is_promoting(&self) -> bool {
         self.promotions.load(SeqCst) > 0
+    }
+
+    /// Runs a step of a promotion that blocks on the disk. The syncer does not notice if it hangs, because a group
+    /// without a leader has no new records to sync.
+    pub(crate) fn watch_disk<T>(&self, store: impl FnOnce() -> T) -> T {
+        self.stores_begun.fetch_add(1, SeqCst);
+        let outcome = block_in_place(store);
+        self.stores_ended.fetch_add(1, SeqCst);
+        outcome
+    }
+
+    /// Returns the number of such steps that have ended, while another one runs.
+    pub(crate) fn storing(&self) -> Option<u64> {
+        let ended = self.stores_ended.load(SeqCst);
+        (self.stores_begun.load(SeqCst) > ended).then_some(ended)
     }
 
     /// Notes that an I/O thread runs.

@@ -39,6 +39,7 @@ impl Standstill {
 #[derive(Debug, Default)]
 pub(super) struct Fitness {
     syncs: Standstill,
+    stores: Standstill,
     pulses: Standstill,
     ticks: Standstill,
 }
@@ -50,9 +51,11 @@ impl Fitness {
         let quiet_ms = self.pulses.measure(Some(elections.pulses()), now_ms);
         let ticks = (quiet_ms >= QUIET_MS).then(|| elections.worker_ticks());
         let blocked_ms = self.ticks.measure(ticks, now_ms);
+        let syncing_ms = self.syncs.measure(instance.syncer.running(), now_ms);
+        let storing_ms = self.stores.measure(elections.storing(), now_ms);
         Vitals {
             is_disk_failed: instance.store.opened().any(|it| it.log.is_poisoned()),
-            unsynced_ms: self.syncs.measure(instance.syncer.running(), now_ms),
+            unsynced_ms: syncing_ms.max(storing_ms),
             stalled_ms: blocked_ms.saturating_sub(BLOCKED_MS_MAX),
             is_impaired: instance.is_short_of_space() || instance.damage().is_some(),
             is_promoting: elections.is_promoting(),

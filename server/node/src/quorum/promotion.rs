@@ -106,7 +106,9 @@ async fn seal(
     if promise.needs_step_down() {
         leaving = Some(step_down(server).await);
     }
-    let ballot = block_in_place(|| instance.role.seal(instance, promise, uptime_ms()))?;
+    let ballot = instance
+        .elections
+        .watch_disk(|| instance.role.seal(instance, promise, uptime_ms()))?;
     let run = server
         .links()
         .map_or(0, |links| links.shared.endpoint.run());
@@ -162,13 +164,19 @@ async fn ask_by_command(server: &Server, mut caller: Caller, term: Term) -> Answ
 
 /// Makes this instance the leader. It accepts commands once a majority follows it. Returns the number of records that
 /// it has collected, for which it waits up to `timeout`. `_turn` is the instance's `promoting` lock.
+///
+/// Under a binding charter, it waits at least as long as in an election. The old leader is sealed by then, so giving up
+/// sooner would only start an election, which takes another epoch and needs the same records.
 pub(crate) async fn promote(
     server: &Arc<Server>,
     links: &Links,
     _turn: &MutexGuard<'_, ()>,
     nomination: Nomination<impl Into<Voter>>,
-    timeout: Duration,
+    mut timeout: Duration,
 ) -> Result<u64, PromotionError> {
+    if server.instance.quorum.is_bound() {
+        timeout = timeout.max(COLLECT_TIMEOUT);
+    }
     let nomination = Nomination {
         epoch: nomination.epoch,
         voters: nomination.voters,
@@ -244,7 +252,9 @@ async fn stand(
         });
         action = candidacy.step(&instance.quorum, event, uptime_ms())?;
     };
-    block_in_place(|| role.become_leader(instance, term, mandate, random_u64(), uptime_ms()))?;
+    instance
+        .elections
+        .watch_disk(|| role.become_leader(instance, term, mandate, random_u64(), uptime_ms()))?;
     instance.elections.is_barred.store(false, Ordering::SeqCst);
     links.close_replicas("the primary has changed");
     tracing::info!(%term, records, "promoted, waiting for a majority");
@@ -262,7 +272,10 @@ async fn open_when_established(server: Arc<Server>, term: Term) {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(error, "failed to load users");
     }
-    if block_in_place(|| instance.role.open(&**instance, term)) {
+    if instance
+        .elections
+        .watch_disk(|| instance.role.open(&**instance, term))
+    {
         tracing::info!(%term, "a majority follows, accepting writes");
         server.wake_workers();
         instance.elections.news.notify_one();

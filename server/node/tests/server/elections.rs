@@ -4,7 +4,7 @@
 
 use crate::gate::Gate;
 use crate::quorum::{await_voters, cut_links, list_voters};
-use crate::support::{Client, Site, converged, free_port, status, until};
+use crate::support::{Client, Site, TIMEOUT, converged, free_port, status, until, until_within};
 use std::path::Path;
 use tandem_proto::status::quorum::{Charter, ElectionCause, ElectionMode, are_same_seats};
 use tandem_sim::disk::SimDisk;
@@ -214,6 +214,61 @@ fn a_primary_with_a_failed_disk_is_replaced() {
     disk.die_after(Some(0));
     client.ask(&["SET", "unsaved", "1"]);
     assert_continues(&sites[1 + await_primary(&sites[1..])]);
+}
+
+/// Returns the command that moves the role of primary from the first voter to the second, with no time to collect.
+fn transfer_command(sites: &[Site; 3]) -> String {
+    let epoch = sites[0].status().epoch.next();
+    let ids = sites.each_ref().map(|it| it.status().instance_id).join(",");
+    let [first, _, third] = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
+    format!("TANDEM QUORUM LEAD {epoch} 1 {ids} 0 FIRST {first} {third}")
+}
+
+#[test]
+fn a_transfer_has_as_long_to_collect_as_an_election() {
+    let sites = start(prepare::<3>());
+    until("the transfer succeeds", || {
+        let reply = sites[1].client().line(&transfer_command(&sites));
+        reply.starts_with('{')
+    });
+    assert_eq!(await_group(&sites), 1);
+    assert_continues(&sites[1]);
+}
+
+#[test]
+fn a_candidate_whose_disk_hangs_is_replaced_as_unfit() {
+    let gate = Gate::default();
+    let mut sites = prepare::<3>();
+    sites[0].begin();
+    sites[1].begin_on(gate.machine());
+    sites[2].begin();
+    await_group(&sites);
+    let mut client = sites[0].client();
+    client.ok(&["SET", "key", "1"]);
+    // The disk timeout is never below the election timeout.
+    client.ok(&["CONFIG", "SET", "election-timeout", "10000"]);
+    await_charter(&sites, |it| it.timing.election_timeout_ms == 10_000);
+    sites[1]
+        .client()
+        .ok(&["CONFIG", "SET", "election-timeout", "10000"]);
+
+    let epoch = sites[0].status().epoch;
+    let transfer = transfer_command(&sites) + "\r\n";
+    let mut candidate = sites[1].client();
+    gate.hold_syncs("/instance");
+    candidate.send(transfer.as_bytes());
+    let mut winner = None;
+    until_within(6 * TIMEOUT, "another voter is elected", || {
+        winner = [&sites[0], &sites[2]].into_iter().find(|site| {
+            let status = site.status();
+            status.writable && status.epoch > epoch
+        });
+        winner.is_some()
+    });
+    gate.open(None);
+    let winner = winner.expect("a winner");
+    assert_eq!(last_cause(winner), ElectionCause::Unfit);
+    assert_continues(winner);
 }
 
 #[test]

@@ -165,7 +165,8 @@ pub enum RwCommand {
 pub enum QuorumCommand {
     /// `LEAD epoch voters timeout-ms [FIRST host:port] [host:port]... [FORCE]`: seals the instances in `from`, collects
     /// their records for at most `timeout`, and becomes the primary. `first` is a running primary, which is sealed before
-    /// the others so that its last writes commit. A binding charter replaces `voters`, unless `FORCE` ends it.
+    /// the others so that its last writes commit. A binding charter replaces `voters`, unless `FORCE` ends it. It also
+    /// raises `timeout` to that of an election.
     Lead {
         epoch: Epoch,
         voters: Voters,
