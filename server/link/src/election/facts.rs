@@ -56,6 +56,8 @@ pub(super) struct Office {
     pub(super) is_open: bool,
     /// When a majority last voted or made progress, or else when the term began.
     pub(super) majority_ms: u64,
+    /// Length of the log that no majority has yet, in all databases.
+    pub(super) uncommitted_bytes: u64,
     pub(super) in_sync: Vec<InstanceId>,
     /// The instances that have to confirm its charter.
     pub(super) unaware: Vec<InstanceId>,
@@ -114,10 +116,14 @@ impl Facts {
         vitals.is_held |= role == Role::Writing;
         let office = quorum.leading().map(|term| {
             let leader = quorum.status(now.uptime_ms, 0).leader;
+            let uncommitted = store
+                .opened()
+                .map(|it| it.log.written().bytes_since(it.committed_log()));
             Office {
                 term,
                 is_open: role == Role::Leading(term),
                 majority_ms: quorum.heard_ms().max(quorum.progress_ms()),
+                uncommitted_bytes: uncommitted.sum(),
                 in_sync: leader.map(|it| it.in_sync).unwrap_or_default(),
                 unaware: quorum.unaware(),
             }

@@ -15,6 +15,8 @@ const SLOW_FACTOR: u64 = 5;
 const COLLECT_MS_MAX: u64 = 30_000;
 /// Time for which a large write may hold up the beacons or the votes.
 const BUSY_MS_MAX: u64 = 30_000;
+/// Length of uncommitted log from which it counts as a large write.
+const LARGE_WRITE_BYTES: u64 = 1 << 20;
 
 /// Returns the silence after which a leader reports that it is isolated. Its voters wait for the rest of the timeout.
 pub(super) fn isolation_ms(patience_ms: u64) -> u64 {
@@ -85,7 +87,8 @@ impl Health {
     ///
     /// Voters that are catching up cannot vote, and another leader would have to wait for them too. So they count for as
     /// long as that takes. Voters that merely answer count for a limited time, in which they can open their links.
-    /// That time begins again while a large write holds a database, here or on a voter.
+    /// That time begins again while a large write holds a database, here or on a voter. It also does while the write is
+    /// on its way over open links: reading, checking and decoding it take no lock, and the beacons wait behind it.
     fn is_isolated(
         &mut self,
         facts: &Facts,
@@ -127,7 +130,9 @@ impl Health {
         let mut heard = peers
             .all()
             .filter_map(|it| it.heard_within(facts, limit_ms));
-        let is_busy = !facts.busy.is_empty() || heard.any(|it| it.is_busy);
+        let is_sending =
+            office.uncommitted_bytes >= LARGE_WRITE_BYTES && voters.has_majorities(is_voting);
+        let is_busy = is_sending || !facts.busy.is_empty() || heard.any(|it| it.is_busy);
         if is_busy && now.since(supported_ms) < BUSY_MS_MAX {
             self.reachable_ms = None;
         }

@@ -143,6 +143,19 @@ fn a_write_that_holds_up_the_beacons_deposes_no_leader_unless_it_never_ends() {
 }
 
 #[test]
+fn a_large_record_on_its_way_gets_more_time_than_a_small_one() {
+    for (bytes, allowed_ms) in [(100, 2_000), (60 << 20, 25_000)] {
+        let mut group = Group::of_three();
+        let office = group.all[A].facts.office.as_mut().unwrap();
+        office.uncommitted_bytes = bytes;
+        group.run(allowed_ms);
+        assert_undisturbed(&group);
+        group.run(10_000);
+        assert_only_candidate_leads(&group, B);
+    }
+}
+
+#[test]
 fn a_leader_stays_when_its_voters_return() {
     let mut group = Group::of_three();
     group.all[B].process = Process::Dead;

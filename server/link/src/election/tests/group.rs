@@ -392,7 +392,7 @@ impl Group {
             .has_majorities(|id| in_sync.contains(id));
         if let Some(office) = &mut facts.office {
             office.in_sync = in_sync;
-            if has_majority && facts.busy.is_empty() {
+            if has_majority && facts.busy.is_empty() && office.uncommitted_bytes == 0 {
                 office.is_open = true;
                 office.majority_ms = self.now_ms;
             }
