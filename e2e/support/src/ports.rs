@@ -3,13 +3,18 @@
 //!
 //! A port belongs to the thread that asked for it until that thread ends. A test can therefore stop a server and start
 //! it again, while others run beside it.
+//!
+//! Programs exclude each other by *blocks* of ports. A program reserves a block by binding its first port for UDP, which
+//! no server uses, and which the kernel releases even if the program is killed.
 
 use std::collections::BTreeMap;
-use std::net::{Ipv4Addr, SocketAddr};
+use std::collections::btree_map::Entry;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use anyhow::{Result, bail};
 use socket2::{Domain, Socket, Type};
+use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 
 /// Offset of the link port from the client port.
 pub const LINK_OFFSET: u16 = 2000;
@@ -17,24 +22,55 @@ const FIRST: u16 = 10_000;
 const LAST: u16 = 29_000;
 /// Number of ports that `tandem local` may use, which is enough for five shards.
 const LOCAL_PORTS: u16 = 200;
+/// Number of ports in a block.
+const BLOCK_PORTS: u16 = 50;
 
 struct Taken {
     /// Where the next search starts, so that a program does not reuse its ports immediately.
     next: Option<u16>,
-    /// Last owner of each port.
+    /// Owner of each port.
     owners: BTreeMap<u16, Weak<()>>,
+    /// The reserved blocks, by their first ports.
+    blocks: BTreeMap<u16, UdpSocket>,
 }
 
-static TAKEN: Mutex<Taken> = Mutex::new(Taken {
-    next: None,
-    owners: BTreeMap::new(),
-});
+impl Taken {
+    const fn new() -> Self {
+        Self {
+            next: None,
+            owners: BTreeMap::new(),
+            blocks: BTreeMap::new(),
+        }
+    }
+
+    /// Reserves the block of a port. Returns false if another program has it.
+    fn reserve_block(&mut self, port: u16) -> bool {
+        let first = port - port % BLOCK_PORTS;
+        if let Entry::Vacant(block) = self.blocks.entry(first) {
+            let Ok(socket) = UdpSocket::bind((Ipv4Addr::LOCALHOST, first)) else {
+                return false;
+            };
+            block.insert(socket);
+        }
+        true
+    }
+
+    /// Releases the ports of threads that have ended, and the blocks in which no port has an owner.
+    fn release_unused(&mut self) {
+        self.owners.retain(|_, owner| owner.strong_count() > 0);
+        let owners = &self.owners;
+        self.blocks
+            .retain(|first, _| owners.range(*first..*first + BLOCK_PORTS).next().is_some());
+    }
+}
+
+static TAKEN: Mutex<Taken> = Mutex::new(Taken::new());
 
 thread_local! {
     static THREAD: Arc<()> = Arc::default();
 }
 
-/// Finds a port that is free together with its link port.
+/// Finds a port that is free together with its link port and duplication port.
 pub fn free() -> Result<u16> {
     find(1)
 }
@@ -46,12 +82,11 @@ pub fn free_base() -> Result<u16> {
 
 fn find(count: u16) -> Result<u16> {
     let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
-    let is_owned = |port| {
-        taken
-            .owners
-            .get(&port)
-            .is_some_and(|it| it.strong_count() > 0)
-    };
+    find_in(&mut taken, count)
+}
+
+fn find_in(taken: &mut Taken, count: u16) -> Result<u16> {
+    taken.release_unused();
     // A client port must not be, or have as its link port, the link port or duplication port of another server, which
     // may not be listening at the moment.
     let is_for_clients = |port: u16| (port - FIRST) % (2 * LINK_OFFSET) < LINK_OFFSET / 2;
@@ -61,8 +96,12 @@ fn find(count: u16) -> Result<u16> {
         .next
         .or_else(|| drawn.find(|it| is_for_clients(*it)))
         .unwrap_or(FIRST);
-    let is_usable = |port: u16| {
-        is_for_clients(port) && !is_owned(port) && is_free(port) && is_free(port + LINK_OFFSET)
+    let mut is_usable = |port: u16| {
+        let all = [port, port + LINK_OFFSET, port + DUPLICATION_PORT_OFFSET];
+        is_for_clients(port)
+            && !taken.owners.contains_key(&port)
+            && taken.reserve_block(port)
+            && all.into_iter().all(is_free)
     };
     let mut run = 0;
     let last = (start..LAST).chain(FIRST..LAST).find(|port| {
@@ -82,6 +121,7 @@ fn find(count: u16) -> Result<u16> {
         .owners
         .extend((first..=last).map(|port| (port, owner.clone())));
     taken.next = Some(last + 1);
+    taken.release_unused();
     Ok(first)
 }
 
@@ -112,6 +152,15 @@ mod tests {
                 "{own} in {base}"
             );
         }
+    }
+
+    #[test]
+    fn another_program_gets_other_ports_before_any_server_listens() {
+        let own = free_base().unwrap();
+        let mut program = Taken::new();
+        program.next = Some(own);
+        let other = find_in(&mut program, LOCAL_PORTS).unwrap();
+        assert!(own.abs_diff(other) >= LOCAL_PORTS, "{own} and {other}");
     }
 
     #[test]
