@@ -30,8 +30,8 @@ use tokio::time::{sleep, timeout};
 
 /// Longest delay of a shutdown for a successor.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
-/// Timeout for the end of the task.
-const STOP_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for the end of the task. It outlasts a stall, which would otherwise cost the last milestones.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest number of calls that wait for the disk. Each occupies a thread, and a hung disk releases none.
 const STORING_CALLS_MAX: usize = 16;
 
@@ -104,7 +104,11 @@ impl ElectorTask {
     pub(crate) fn stop(&self) -> Option<Memory> {
         let (sender, memory) = std::sync::mpsc::channel();
         self.0.send(Event::Stop(sender)).ok()?;
-        memory.recv_timeout(STOP_TIMEOUT).ok()
+        let received = memory.recv_timeout(STOP_TIMEOUT);
+        if let Err(error) = &received {
+            tracing::warn!(%error, "stopping without the latest state of elections");
+        }
+        received.ok()
     }
 }
 
