@@ -3,7 +3,7 @@
 //! Most tests have an `election-timeout` that no stall of the machine reaches. A refused connection needs none.
 
 use crate::gate::Gate;
-use crate::quorum::{await_voters, cut_links, list_voters};
+use crate::quorum::{await_voters, cut_links, list_voters, promote, send_alone};
 use crate::support::{Client, Site, TIMEOUT, converged, free_port, status, until, until_within};
 use std::path::Path;
 use tandem_proto::status::quorum::{Charter, ElectionCause, ElectionMode, are_same_seats};
@@ -34,7 +34,8 @@ fn await_primary(sites: &[Site]) -> usize {
 }
 
 fn await_charter(sites: &[Site], holds: impl Fn(&Charter) -> bool) {
-    until("all instances have the charter", || {
+    // Stalls make an election timeout up to 16 times as long.
+    until_within(2 * TIMEOUT, "all instances have the charter", || {
         sites
             .iter()
             .all(|it| it.status().charter().is_some_and(&holds))
@@ -171,8 +172,7 @@ fn a_primary_that_is_cut_off_is_replaced_and_discards_its_last_write() {
             .iter()
             .all(|it| it.status().charter().is_some_and(is_short))
     });
-    let mut client = sites[0].client();
-    client.send(b"DEBUG CUT-LINKS 60000\r\nSET lost 1\r\n");
+    let _writer = send_alone(&sites[0], "SET lost 1");
     await_charter(&sites[1..], |it| it.timing.election_timeout_ms == 60_000);
     let winner = 1 + await_primary(&sites[1..]);
     assert_continues(&sites[winner]);
@@ -377,7 +377,7 @@ fn a_restored_copy_of_a_directory_is_noticed_and_refilled() {
     await_group(&sites);
 
     // The copy lacks a promise, and a write that only the primary has besides.
-    sites[1].client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&sites[1]);
     await_voters(&sites[1], 3);
     await_group(&sites);
     sites[0].end();
@@ -412,7 +412,7 @@ fn a_group_grows_and_shrinks_to_two_voters_by_restarts() {
             .wait_for_info("replication", "quorum_voters", &count.to_string());
         assert_continues(&sites[0]);
     }
-    sites[1].client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&sites[1]);
     assert_continues(&sites[1]);
 }
 

@@ -10,7 +10,7 @@ use tandem_proto::value::Value;
 use tandem_store::database::ScrubStage;
 use tandem_store::{Lsn, checked_json};
 
-use crate::quorum::{await_voters, group};
+use crate::quorum::{await_voters, group, patient_group, promote, shorten_timeout};
 use crate::support::{Site, converged, forward, primary_with_replica, until};
 
 const KEYS: usize = 2_000;
@@ -124,7 +124,7 @@ fn the_scrub_finds_what_no_client_reads_and_the_last_copy_stays() {
 
 #[test]
 fn a_voter_keeps_its_seat_with_one_copy_of_its_promises_and_rejoins_without_any() {
-    let [primary, mut voter, _third] = group(&[]);
+    let [primary, mut voter, _third] = patient_group(&[]);
     primary.client().ok(&["SET", "key", "1"]);
     let id = voter.status().instance_id;
     for names in [&["quorum.json"][..], &["quorum.json", "quorum-copy.json"]] {
@@ -147,7 +147,7 @@ fn a_voter_keeps_its_seat_with_one_copy_of_its_promises_and_rejoins_without_any(
 
 #[test]
 fn a_surviving_primary_can_be_promoted_over_voters_that_have_lost_their_disks() {
-    let [primary, mut second, mut third] = group(&[]);
+    let [primary, mut second, mut third] = patient_group(&[]);
     primary.client().ok(&["SET", "key", "1"]);
     second.end();
     third.end();
@@ -155,13 +155,14 @@ fn a_surviving_primary_can_be_promoted_over_voters_that_have_lost_their_disks() 
         std::fs::remove_dir_all(site.directory()).unwrap();
         site.begin();
     }
+    shorten_timeout(&primary);
     until("the majority is lost", || {
         primary
             .status()
             .leader()
             .is_some_and(|it| it.has_lost_majority)
     });
-    primary.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&primary);
     await_voters(&primary, 3);
     assert_eq!(primary.client().text(&["GET", "key"]), "1");
 }

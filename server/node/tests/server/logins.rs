@@ -1,12 +1,12 @@
 //! In quorum mode, a change of users takes effect when a majority has it.
 
 use crate::gate::Gate;
-use crate::quorum::{await_voters, cut_links, group, start_voters};
+use crate::quorum::{
+    await_voters, cut_links, patient_group, promote, send_alone, start_voters, write_alone,
+};
 use crate::support::{Client, Site, assert_error, free_port, simple, until};
-use crate::waiting::{await_loss, default_group, send_alone};
-use tandem_merge::Kind;
+use crate::waiting::{await_loss, default_group};
 use tandem_node::base::machine::Machine;
-use tandem_store::SYSTEM;
 
 fn asking(port: u16, line: &str) -> Client {
     let mut client = Client::connect(port);
@@ -68,13 +68,12 @@ fn new_users_passwords_and_rules_wait_for_the_majority_and_the_old_ones_work() {
 
 #[test]
 fn a_user_that_a_failover_discards_never_logs_in() {
-    let [old, new, _third] = group(&[]);
-    let mut admin = send_alone(&old, "ACL SETUSER lost on >word");
-    assert_error(&admin.reply(), "UNCERTAIN");
+    let [old, new, _third] = patient_group(&[]);
+    write_alone(&old, "ACL SETUSER lost on >word");
     let mut client = old.client();
     client.fails_with(&["AUTH", "lost", "word"], "MASTERDOWN");
 
-    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&new);
     new.client().ok(&["ACL", "SETUSER", "kept", "on", ">word"]);
     cut_links(&old, "1");
     await_voters(&new, 3);
@@ -100,19 +99,15 @@ fn a_replica_and_its_sentinel_port_wait_for_the_commit_of_a_user() {
     // The replica gets the record, but the primary's own copy does not count until it is synced.
     disk.hold_syncs("/db256/log/");
     let _admin = asking(primary.port, "ACL SETUSER app on >word");
-    let system = replica.database(SYSTEM);
-    until("the replica has the user", || {
-        let locked = system.lock_one(b"users", 0).expect("locks");
-        let count = locked.read(|view| view.draft().elements(b"users", Kind::Hash).count());
-        count.expect("reads") == 2
-    });
+    // The record is in the store before the users are loaded from it. Until then, the login is simply refused.
+    until("the replica has the user", || replica.knows_user("app"));
     let mut waiting = asking(replica.port, "AUTH app word");
     let replies =
         ["AUTH old word", "AUTH app word"].map(|line| asking(sentinel, line).next_reply());
     let was_answered = has_reply(&waiting);
     disk.open(None);
     assert_eq!(replies, [Some(simple("OK")), None]);
-    assert!(!was_answered);
+    assert!(!was_answered, "{:?}", waiting.next_reply());
     assert_eq!(waiting.next_line(), "OK");
     assert_eq!(asking(sentinel, "AUTH app word").next_line(), "OK");
 }

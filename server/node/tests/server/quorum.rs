@@ -1,7 +1,7 @@
 //! Quorum mode without an operator.
 
 use crate::feed::Tap;
-use crate::support::{Client, Site, assert_error, converged, until};
+use crate::support::{Client, Site, TIMEOUT, assert_error, converged, until, until_within};
 use std::sync::Arc;
 use tandem_merge::steady::Reading;
 use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
@@ -11,7 +11,8 @@ use tandem_proto::value::Value;
 
 const PAUSED: &[&str] = &["--election-timeout", "0"];
 
-/// Starts three voters whose elections are paused. The first is the primary.
+/// Starts three voters whose elections are paused. The first is the primary. A stall of the machine can exceed their
+/// `quorum-timeout`, so most tests use [`patient_group`].
 pub(crate) fn group(words: &[&str]) -> [Site; 3] {
     group_on(words, &Default::default())
 }
@@ -38,7 +39,7 @@ pub(crate) fn start_voters(words: &[&str], machines: &[Machine; 3]) -> [Site; 3]
         }
         site.begin_on(machines[at].clone());
     }
-    until("all voters have the charter", || {
+    until_within(2 * TIMEOUT, "all voters have the charter", || {
         sites
             .iter()
             .all(|it| it.status().charter().is_some_and(Charter::is_binding))
@@ -73,11 +74,45 @@ pub(crate) fn cut_links(site: &Site, ms: &str) {
     site.client().ok(&["DEBUG", "CUT-LINKS", ms]);
 }
 
-/// Leaves a write on the primary that no voter has.
-fn write_alone(primary: &Site, words: &str) {
+/// Promotes a voter. It refuses without any effect while the others are slow to answer.
+pub(crate) fn promote(site: &Site) {
+    until("a majority answers the candidate", || {
+        let reply = site.client().line("REPLICAOF NO ONE");
+        if reply.contains("instances in sync-voters answer")
+            || reply.contains("leads to this instance")
+        {
+            return false;
+        }
+        assert_eq!(reply, "OK");
+        true
+    });
+}
+
+/// Makes a primary that has lost its majority give up soon.
+pub(crate) fn shorten_timeout(primary: &Site) {
+    primary
+        .client()
+        .ok(&["CONFIG", "SET", "quorum-timeout", "1500"]);
+}
+
+/// Cuts the primary off, and runs commands before it can notice that. Their replies follow a number and an `OK`.
+///
+/// After a stall, commands on data wait for a new lease, which a cut would prevent. `DBSIZE` therefore holds the cut
+/// back until a turn in which they run.
+pub(crate) fn send_alone(primary: &Site, lines: &str) -> Client {
     let mut client = primary.client();
-    client.send(format!("DEBUG CUT-LINKS 60000\r\n{words}\r\n").as_bytes());
-    // The reply to `DEBUG` waits with that to the write.
+    client.send(format!("DBSIZE\r\nDEBUG CUT-LINKS 60000\r\n{lines}\r\n").as_bytes());
+    until("the links are cut", || {
+        primary.status().receivers.is_empty()
+    });
+    client
+}
+
+/// Leaves a write on the primary that no voter has, and waits until the primary gives up on it.
+pub(crate) fn write_alone(primary: &Site, lines: &str) {
+    let mut client = send_alone(primary, lines);
+    shorten_timeout(primary);
+    // The earlier replies wait with that to the write.
     assert_error(&client.reply(), "UNCERTAIN");
     assert_eq!(client.next_reply(), None);
 }
@@ -91,7 +126,7 @@ fn set_aside(site: &Site) -> String {
 
 #[test]
 fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
-    let [primary, _second, mut third] = group(&["--notify-keyspace-events", "KA"]);
+    let [primary, _second, mut third] = patient_group(&["--notify-keyspace-events", "KA"]);
     third.end();
     set(&primary, "confirmed");
     let (mut subscriber, mut blocked) = (primary.client(), primary.client());
@@ -135,7 +170,7 @@ fn either_replica_can_end_under_load_and_the_other_has_all_writes() {
 
 #[test]
 fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
-    let [mut old, new, third] = group(&[]);
+    let [mut old, new, third] = patient_group(&[]);
     let mut client = old.client();
     client.expect(&[
         ("INCRBY id 5", "5"),
@@ -149,7 +184,7 @@ fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
     );
     old.end();
 
-    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&new);
     let mut client = new.client();
     client.expect(&[("INCR id", "7"), ("SET lock new NX", "OK")]);
     old.begin();
@@ -178,7 +213,7 @@ fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
 
 #[test]
 fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
-    let [mut old, new, _third] = group(&[]);
+    let [mut old, new, _third] = patient_group(&[]);
     set(&old, "kept");
     old.client()
         .fails_with(&["MOVE", "kept", "1"], "ERR MOVE is not atomic");
@@ -194,7 +229,7 @@ fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
     write_alone(&old, "SET lost 1");
     assert!(old.database(0).checkpoint().unwrap());
     old.end();
-    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&new);
     old.begin();
     await_voters(&new, 3);
     assert_eq!(old.client().integer(&["EXISTS", "kept", "lost"]), 1);
@@ -204,11 +239,11 @@ fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
 
 #[test]
 fn a_promotion_collects_a_write_that_only_another_replica_has() {
-    let [mut old, lagging, _third] = group(&[]);
+    let [mut old, lagging, _third] = patient_group(&[]);
     cut_links(&lagging, "1000");
     set(&old, "acknowledged");
     old.end();
-    lagging.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&lagging);
     assert_eq!(lagging.client().integer(&["EXISTS", "acknowledged"]), 1);
 }
 
@@ -223,7 +258,7 @@ fn empty_voters_in_a_full_resync_can_replace_their_primary() {
     let Value::Bulk(backup) = client.call(&["TANDEM", "BACKUP", "0"]) else {
         panic!("a backup");
     };
-    let [mut old, second, third] = group(&["--throttle-bytes-per-second", "1000"]);
+    let [mut old, second, third] = patient_group(&["--throttle-bytes-per-second", "1000"]);
     let mut restoring = old.client();
     restoring.ask(&[&b"TANDEM"[..], b"RESTORE", b"0", b"0", &backup]);
     until("both voters resync", || {
@@ -233,13 +268,13 @@ fn empty_voters_in_a_full_resync_can_replace_their_primary() {
         .client()
         .fails_saying(&["TANDEM", "BACKUP", "0"], "has not received all data");
     old.end();
-    second.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&second);
     set(&second, "acknowledged");
 }
 
 #[test]
 fn an_instance_that_has_lost_its_disk_does_not_make_a_majority() {
-    let [mut old, mut lagging, mut wiped] = group(&[]);
+    let [mut old, mut lagging, mut wiped] = patient_group(&[]);
     lagging.end();
     set(&old, "acknowledged");
     old.end();
@@ -274,7 +309,7 @@ impl Clocks for Boot {
 #[test]
 fn a_voter_whose_machine_has_crashed_counts_only_if_it_synced_its_writes() {
     for (policy, is_promoted) in [("everysec", false), ("always", true)] {
-        let [mut old, new, mut crashed] = group(&["--appendfsync", policy]);
+        let [mut old, new, mut crashed] = patient_group(&["--appendfsync", policy]);
         set(&old, "acknowledged");
         old.end();
         let file = crashed.directory().join("quorum.json");
@@ -314,7 +349,7 @@ fn a_planned_failover_leaves_no_write_in_doubt() {
     until("ids are handed out", || {
         old.client().integer(&["INCR", "id"]) > 100
     });
-    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&new);
     let last = writers
         .map(|it| it.join().unwrap())
         .into_iter()
@@ -338,7 +373,7 @@ fn managed_group() -> [Site; 3] {
             "--server-id",
             "1",
             "--quorum-timeout",
-            "1500",
+            "15000",
         ])
     });
     let ids = sites.each_ref().map(|it| it.status().instance_id).join(",");
@@ -392,6 +427,7 @@ fn an_instance_outside_the_quorum_receives_only_committed_writes() {
     let database = primary.database(0);
     let receipt = database.append_heartbeat(0, false, &[]).unwrap();
     database.flush(receipt.lsn).unwrap();
+    shorten_timeout(&primary);
     until("the primary gives up", || {
         primary.status().leader().unwrap().has_lost_majority
     });
@@ -439,14 +475,15 @@ fn a_delayed_promotion_does_not_bring_back_earlier_voters() {
 
 #[test]
 fn a_follower_takes_no_records_from_a_former_primary() {
-    let [mut old, new, follower] = group(&[]);
+    let [mut old, new, follower] = patient_group(&[]);
     set(&old, "kept");
     write_alone(&old, "SET lost 1");
     old.client().ok(&["TANDEM", "DEMOTE", "1"]);
     old.end();
-    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&new);
     await_voters(&new, 2);
-    // On another port, the new primary does not repoint it. Without a list and a role, it follows nobody by itself.
+    // The former primary must keep its unconfirmed write, so it must not follow the new one. It restarts on a port
+    // that the new primary does not know, and without `sync-voters`, so that it does not look for a primary itself.
     old.configure(&["--sync-voters", ""]);
     old.port = crate::support::free_port();
     old.begin();
@@ -456,7 +493,7 @@ fn a_follower_takes_no_records_from_a_former_primary() {
 
 #[test]
 fn a_follower_receives_no_write_that_a_majority_lacks() {
-    let [primary, _second, _third] = group(&["--repl-timeout", "2"]);
+    let [primary, _second, _third] = patient_group(&["--repl-timeout", "2"]);
     let mut tap = Tap::follow(&primary);
     set(&primary, "confirmed");
     assert_eq!(tap.commands(2), ["SELECT 0", "SET confirmed 1"]);

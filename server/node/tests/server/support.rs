@@ -266,6 +266,12 @@ impl Site {
         server.instance.tenure.has_lapsed(now_ms)
     }
 
+    /// Whether it has loaded a user, even one that is not committed.
+    pub(crate) fn knows_user(&self, name: &str) -> bool {
+        let server = self.running.as_ref().expect("it runs").server();
+        server.frontend.users.all().iter().any(|it| it.name == name)
+    }
+
     /// Returns direct access to one of its databases.
     pub(crate) fn database(&self, number: u32) -> Arc<Database> {
         let running = self.running.as_ref().expect("it runs");

@@ -1,6 +1,6 @@
 //! What clients see of a quorum that has lost its majority: delays and closed connections, and errors only on request.
 
-use crate::quorum::{await_voters, cut_links, group, start_voters};
+use crate::quorum::{await_voters, cut_links, promote, send_alone, shorten_timeout, start_voters};
 use crate::support::{Client, Site, assert_error, until};
 use std::net::Shutdown;
 use tandem_proto::value::Value;
@@ -8,13 +8,6 @@ use tandem_proto::value::Value;
 /// Starts three voters with the default settings. The first is the primary.
 pub(crate) fn default_group() -> [Site; 3] {
     start_voters(&[], &Default::default())
-}
-
-/// Cuts the primary off, and runs commands before it can notice that. Their replies follow an `OK`.
-pub(crate) fn send_alone(primary: &Site, lines: &str) -> Client {
-    let mut client = primary.client();
-    client.send(format!("DEBUG CUT-LINKS 60000\r\n{lines}\r\n").as_bytes());
-    client
 }
 
 pub(crate) fn await_loss(primary: &Site) {
@@ -32,14 +25,25 @@ fn blocked_on(site: &Site, line: &str) -> Client {
     client
 }
 
+/// Returns a blocked client, and a command that ends its wait like a timeout.
+fn idle_worker(site: &Site) -> (Client, String) {
+    let before = site.number("clients", "blocked_clients");
+    let mut client = site.client();
+    let id = client.line("CLIENT ID");
+    client.ask_line("BRPOP none 0");
+    site.wait_for_blocked(before as usize + 1);
+    (client, format!("CLIENT UNBLOCK {id} TIMEOUT"))
+}
+
 #[test]
 fn replies_and_new_commands_wait_until_the_majority_returns() {
     let [primary, _second, _third] = default_group();
     let mut subscriber = primary.client();
     subscriber.line("SUBSCRIBE news");
     let mut worker = blocked_on(&primary, "BRPOP jobs 0");
-    let mut idle = blocked_on(&primary, "BRPOP none 2");
+    let (mut idle, time_out) = idle_worker(&primary);
     let mut producer = send_alone(&primary, "RPUSH jobs job\r\nPUBLISH news pushed");
+    primary.client().expect(&[(&time_out, "1")]);
     await_loss(&primary);
 
     let exchanges = [
@@ -62,7 +66,10 @@ fn replies_and_new_commands_wait_until_the_majority_returns() {
     assert_eq!(worker.next_line(), "[jobs job]");
     assert_eq!(idle.next_line(), "nil");
     assert_eq!(subscriber.next_line(), "[message news pushed]");
-    assert_eq!([(); 3].map(|()| producer.next_line()), ["OK", "1", "1"]);
+    assert_eq!(
+        [(); 4].map(|()| producer.next_line()),
+        ["0", "OK", "1", "1"]
+    );
     for (mut client, replies) in waiting {
         for reply in replies {
             assert_eq!(client.next_line(), reply);
@@ -93,7 +100,7 @@ fn a_replaced_primary_closes_its_waiting_clients_without_an_error() {
     let mut idle = blocked_on(&old, "BRPOP none 0");
     let mut producer = send_alone(&old, "RPUSH jobs job");
     old.wait_for_blocked(1);
-    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    promote(&new);
     for client in [&mut worker, &mut idle, &mut producer] {
         assert_eq!(client.next_reply(), None);
     }
@@ -102,9 +109,13 @@ fn a_replaced_primary_closes_its_waiting_clients_without_an_error() {
 
 #[test]
 fn with_a_quorum_timeout_only_a_write_is_uncertain() {
-    let [primary, _second, _third] = group(&[]);
-    let mut idle = blocked_on(&primary, "BRPOP none 1");
-    let mut publisher = send_alone(&primary, "PUBLISH news 1\r\nSET key 1");
+    let [primary, _second, _third] = default_group();
+    let (mut idle, time_out) = idle_worker(&primary);
+    let mut publisher = send_alone(
+        &primary,
+        &format!("PUBLISH news 1\r\nSET key 1\r\n{time_out}"),
+    );
+    shorten_timeout(&primary);
     assert_error(&publisher.reply(), "UNCERTAIN");
     assert_error(&idle.reply(), "MASTERDOWN");
     assert_eq!(idle.next_reply(), None);

@@ -48,14 +48,12 @@ fn a_message_reaches_every_instance_once_and_in_order_while_a_shard_is_down() {
 
 #[test]
 fn another_shard_hears_of_a_write_only_when_a_majority_has_it() {
-    let [primary, _second, _third] = crate::quorum::group(&words("1"));
+    let [primary, _second, _third] = crate::quorum::patient_group(&words("1"));
     let other = Site::start(&words("2"));
     Cluster::new(&[&primary, &other]);
     let mut subscriber = other.client();
     subscriber.line("SUBSCRIBE news");
-    let mut publisher = primary.client();
-    publisher.send(b"DEBUG CUT-LINKS 60000\r\nSET {b}order paid\r\nPUBLISH news paid\r\n");
-    assert!(publisher.next_line().contains("UNCERTAIN"));
+    crate::quorum::write_alone(&primary, "SET {b}order paid\r\nPUBLISH news paid");
     other.client().line("PUBLISH news meanwhile");
     assert_eq!(subscriber.next_line(), "[message news meanwhile]");
     primary.client().ok(&["DEBUG", "CUT-LINKS", "1"]);
