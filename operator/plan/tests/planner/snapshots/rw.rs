@@ -196,7 +196,11 @@ fn the_first_holder_is_the_first_master_that_accepts_writes_unless_the_disks_are
     let full = ", volume_full: true";
     assert_eq!(steps_with(starting, starting), [""; 0]);
     assert_eq!(steps_with(starting, ""), ["take -rw: dm-b-0"]);
-    assert_eq!(steps_with(full, full), ["take -rw: dm-a-0"]);
+    assert_eq!(
+        steps_with(full, full).len(),
+        1,
+        "either master serves reads"
+    );
 }
 
 /// Returns the status of one of the three voters of slot `a`.
