@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use tandem_link::election::Report;
 use tandem_lock::{Mutex, order};
 use tokio::sync::Notify;
-use tokio::task::block_in_place;
 
 /// The inputs of the elector that other threads provide, and its latest report.
 #[derive(Debug, Default)]
@@ -50,11 +49,11 @@ impl Elections {
         self.promotions.load(SeqCst) > 0
     }
 
-    /// Runs a step of a promotion that blocks on the disk. The syncer does not notice if it hangs, because a group
+    /// Runs a step that stores a promise or the identity. The syncer does not notice if it hangs, because a group
     /// without a leader has no new records to sync.
     pub(crate) fn watch_disk<T>(&self, store: impl FnOnce() -> T) -> T {
         self.stores_begun.fetch_add(1, SeqCst);
-        let outcome = block_in_place(store);
+        let outcome = store();
         self.stores_ended.fetch_add(1, SeqCst);
         outcome
     }

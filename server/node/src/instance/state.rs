@@ -329,7 +329,7 @@ impl Instance {
         change(&mut next);
         if next != *meta {
             next.assert_valid_after(&meta);
-            self.file.store(&next)?;
+            self.elections.watch_disk(|| self.file.store(&next))?;
             *RwLockUpgradableReadGuard::upgrade(meta) = next;
             self.bump();
         }

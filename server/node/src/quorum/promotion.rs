@@ -92,6 +92,10 @@ pub(crate) async fn cast_ballot(
     Ok(seal(server, term, candidate).await?.0)
 }
 
+fn wait_for_disk<T>(instance: &Instance, store: impl FnOnce() -> T) -> T {
+    block_in_place(|| instance.elections.watch_disk(store))
+}
+
 async fn seal(
     server: &Arc<Server>,
     term: Term,
@@ -106,9 +110,9 @@ async fn seal(
     if promise.needs_step_down() {
         leaving = Some(step_down(server).await);
     }
-    let ballot = instance
-        .elections
-        .watch_disk(|| instance.role.seal(instance, promise, uptime_ms()))?;
+    let ballot = wait_for_disk(instance, || {
+        instance.role.seal(instance, promise, uptime_ms())
+    })?;
     let run = server
         .links()
         .map_or(0, |links| links.shared.endpoint.run());
@@ -252,9 +256,9 @@ async fn stand(
         });
         action = candidacy.step(&instance.quorum, event, uptime_ms())?;
     };
-    instance
-        .elections
-        .watch_disk(|| role.become_leader(instance, term, mandate, random_u64(), uptime_ms()))?;
+    wait_for_disk(instance, || {
+        role.become_leader(instance, term, mandate, random_u64(), uptime_ms())
+    })?;
     instance.elections.is_barred.store(false, Ordering::SeqCst);
     links.close_replicas("the primary has changed");
     tracing::info!(%term, records, "promoted, waiting for a majority");
@@ -272,10 +276,7 @@ async fn open_when_established(server: Arc<Server>, term: Term) {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(error, "failed to load users");
     }
-    if instance
-        .elections
-        .watch_disk(|| instance.role.open(&**instance, term))
-    {
+    if wait_for_disk(instance, || instance.role.open(&**instance, term)) {
         tracing::info!(%term, "a majority follows, accepting writes");
         server.wake_workers();
         instance.elections.news.notify_one();
