@@ -140,7 +140,7 @@ fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
 
 #[test]
 fn a_quorum_without_leases_serves_stale_reads() {
-    assert_needed(tandem_link::Rule::Lease, "stale reply", 15_531);
+    assert_needed(tandem_link::Rule::Lease, "stale reply", 33_567);
 }
 
 #[test]
@@ -150,7 +150,7 @@ fn a_quorum_that_promotes_without_ballots_loses_what_it_has_shown() {
 
 #[test]
 fn a_quorum_that_merges_tails_has_concurrent_records() {
-    assert_needed(tandem_link::Rule::Discard, "concurrent records", 8935);
+    assert_needed(tandem_link::Rule::Discard, "concurrent records", 1327);
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn each_rule_of_a_move_is_needed() {
         (Agree, "two shards", 2),
         (Closed, "two shards", 2),
         (Complete, "shown record lost", 672),
-        (FirstMap, "no convergence", 381),
+        (FirstMap, "no convergence", 417),
         (Intent, "two shards", 239),
     ] {
         assert_fails(
@@ -201,7 +201,7 @@ fn each_rule_of_elections_is_needed() {
         (Settle, "change without notices", LOST, 0),
         (Inherit, "change without records", LOST, 0),
         (Transition, "end of elections in a partition", LOST, 0),
-        (Restamp, "two leaders change the voters", LOST, 1),
+        (Restamp, "two leaders change the voters", LOST, 2),
     ] {
         let seeds: Vec<u64> = (first_seed(scenario)..).take(SCRIPTED_SEEDS).collect();
         assert_fails(Sabotage::Without(rule), &seeds, seeds[known], |found| {

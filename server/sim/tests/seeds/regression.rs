@@ -106,14 +106,6 @@ const FOUND: &[(u64, &str)] = &[
         1_000_004_756,
         "the failed log of a partition that had left was not reported",
     ),
-    (
-        2_000_002_476,
-        "a leader remembered records that its full resync had discarded, so the volume seemed to be restored",
-    ),
-    (
-        2_000_003_367,
-        "a transitional charter waited for a lost voter, whose replacement waited for the end of that charter",
-    ),
 ];
 
 #[test]

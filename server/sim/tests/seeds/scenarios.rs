@@ -127,6 +127,10 @@ const SCENARIOS: &[(&str, &str)] = &[
         "groups 3; upgrade; expect 60000 settled abc abc; absent; wait 300; crash abc; start bc; \
          expect 3000 serving bc",
     ),
+    (
+        "lost volume while elections end",
+        "groups 4; scale 2; wait 150 300; wipe a; scale 4; expect 20000 serving abcd",
+    ),
 ];
 
 /// A script that replaces those of all scenarios.

@@ -50,11 +50,11 @@ impl Host for Pair {
     }
 
     fn stop_writing(&self) -> io::Result<()> {
-        unreachable!("nothing is overwritten")
+        Ok(())
     }
 
     fn adopt_source(&self) -> Result<(), String> {
-        unreachable!("nothing is overwritten")
+        Ok(())
     }
 }
 
@@ -243,6 +243,20 @@ async fn a_database_that_has_waited_long_for_another_is_paused_with_it() {
     drop(connection);
     assert!(pair.endpoint.paused.take_outdated(1, now).is_empty());
     assert!(has_begun(0) && has_begun(1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn records_count_as_acknowledged_only_on_the_link_after_an_overwrite() {
+    let pair = Pair::start().await;
+    let database = pair.primary.database(0);
+    let held = held_databases(pair.store(), LinkKind::Replica, Some(FullMode::Overwrite));
+    let mut overwriting = pair.connect_with(held);
+    assert!(pair.run(&mut overwriting, 10_000));
+    assert!(overwriting.receiver.acknowledged(&database).is_none());
+    drop(overwriting);
+
+    let next = pair.connect_with(held_databases(pair.store(), LinkKind::Replica, None));
+    assert!(next.receiver.acknowledged(&database).is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
