@@ -114,10 +114,12 @@ fn all_instance_ids(
     group: &GroupState<'_>,
     observed: &Observed,
 ) -> Option<Vec<InstanceId>> {
+    // A move waits for every listed instance, and a quorum merges no writes of one that returns. So neither lists an
+    // instance that a scale-down has stopped.
+    let lists_stopped = !fleet.is_shard() && !group.spec.is_quorum;
     let volumes = observed.retained.keys().filter(|name| {
         let owner = fleet.group_of(name);
-        // A move waits for every listed instance, so a shard does not list one that a scale-down has stopped.
-        owner.is_some_and(|owner| owner.name == group.spec.name) && !fleet.is_shard()
+        owner.is_some_and(|owner| owner.name == group.spec.name) && lists_stopped
     });
     let names: BTreeSet<&InstanceName> = group.participants.iter().chain(volumes).collect();
     names

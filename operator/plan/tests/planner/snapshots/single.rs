@@ -197,6 +197,24 @@ instances:
 }
 
 #[test]
+fn a_quorum_forgets_replaced_volumes_after_a_scale_down() {
+    let plan = single_plan_of(
+        "
+spec: {sync: {mode: Quorum}}
+claims: {a: {epoch: 1, instance: sm-a-0}}
+retained: {sm-a-3: {serverId: 1, epoch: 1}}
+instances:
+  sm-a-0: {role: primary, epoch: 1, members: [1], siblings: [sm-a-1, sm-a-2]}
+  sm-a-1: {role: replica, epoch: 1, members: [1], follows: sm-a-0, siblings: [sm-a-0, sm-a-2, lost]}
+  sm-a-2: {role: replica, epoch: 1, members: [1], follows: sm-a-0, siblings: [sm-a-0, sm-a-1]}
+",
+    );
+    let mut lists = steps(&plan);
+    lists.retain(|it| it.starts_with("members"));
+    assert_eq!(lists, ["members sm-a-1: 1, instances sm-a-0 sm-a-1 sm-a-2"]);
+}
+
+#[test]
 fn every_replica_is_told_of_the_others_even_if_one_is_silent() {
     for (is_shard, fault) in [(true, ""), (false, ""), (false, ", age: 5000, missed: 20")] {
         let plan = single_plan_of(&format!(
