@@ -339,20 +339,17 @@ impl Neighbours {
     /// Forgets the missing instances whose place another data directory has taken, or that are no longer listed.
     fn forget_replaced(&mut self, now_ms: u64) {
         let listed = &self.listed;
-        let place_of = |neighbour: &Neighbour| {
-            if listed.contains(&neighbour.address) {
-                Some(neighbour.address.clone())
-            } else {
-                neighbour.named_address()
-            }
+        let place_of = |neighbour: &Neighbour| match neighbour.named_address() {
+            Some(named) if !listed.contains(&neighbour.address) => named,
+            _ => neighbour.address.clone(),
         };
         let entries = self.entries.values();
         let present = entries.filter(|it| it.card.is_some() && !it.is_missing());
-        let taken: BTreeSet<Address> = present.filter_map(|it| place_of(&it.neighbour)).collect();
+        let taken: BTreeSet<Address> = present.map(|it| place_of(&it.neighbour)).collect();
         let own_group = self.card.server_id;
         self.entries.retain(|_, entry| {
             let neighbour = &entry.neighbour;
-            if entry.is_missing() && place_of(neighbour).is_some_and(|it| taken.contains(&it)) {
+            if entry.is_missing() && taken.contains(&place_of(neighbour)) {
                 return false;
             }
             let is_listed = listed.is_empty() || listed.contains(&neighbour.address);

@@ -182,6 +182,20 @@ fn a_new_volume_replaces_the_old_one_of_its_name() {
 }
 
 #[test]
+fn a_new_volume_without_a_name_replaces_the_old_one_at_its_address() {
+    let mut neighbours = alone(replica("a"));
+    for id in ["b", "c", "d"] {
+        let card = Card {
+            contacts: Contacts::default(),
+            ..replica(id)
+        };
+        neighbours.answered(&at("2"), &card, 1, 0);
+        neighbours.due(&Search::default(), 0);
+        assert_eq!(neighbours.all(), [card.at(at("2"))]);
+    }
+}
+
+#[test]
 fn a_group_is_bounded() {
     let mut neighbours = alone(replica("a"));
     for number in 0..2 * GROUP_MAX {
