@@ -54,7 +54,10 @@ impl Manifest {
             "metadata": {"name": "sm"},
             "spec": self.spec,
         });
-        Ok(std::fs::write(self.path(), object.to_string())?)
+        // A runtime that is starting must not find the file empty.
+        let draft = self.path().with_extension("new");
+        std::fs::write(&draft, object.to_string())?;
+        Ok(std::fs::rename(draft, self.path())?)
     }
 }
 
