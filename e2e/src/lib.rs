@@ -8,6 +8,7 @@
 //! authority certificates of a story
 //! story     parts of stories: instances, local runtimes, proxies, a ledger
 //! cluster   a Kubernetes cluster for stories, with fault injection
+//! driver    seeds and checks of the fault driver
 //! history   histories of concurrent clients under faults, checked for linearizability
 //! scale     many resources at once, with simulated instances
 //! ```
@@ -17,6 +18,7 @@
 pub mod authority;
 #[cfg(feature = "cluster")]
 pub mod cluster;
+pub mod driver;
 pub mod history;
 pub mod process;
 #[cfg(feature = "cluster")]

@@ -3,7 +3,9 @@
 
 use std::io::Write as _;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use tandem_api::condition::rfc3339;
 
 /// Set to 1 for the full sizes of data; stories use a tenth of them otherwise.
 const FULL_VARIABLE: &str = "TANDEM_FULL";
@@ -75,6 +77,11 @@ impl Drop for Story {
             self.begun.elapsed().as_secs_f64()
         ));
     }
+}
+
+/// Returns the current time in RFC 3339, for comparison with logs.
+pub fn timestamp() -> String {
+    rfc3339(UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64)
 }
 
 /// Whether the full sizes are asked for.

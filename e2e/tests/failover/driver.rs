@@ -9,13 +9,13 @@ mod ageing;
 mod archive;
 mod check;
 mod fault;
-mod modules;
 mod world;
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use fastrand::Rng;
+use tandem_e2e::driver::{Seeds, modules};
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::{Ledger, Story, Writers};
 use tandem_support::child;
@@ -41,19 +41,7 @@ fn random_faults_heal_without_a_person() {
         return child::pass_with_own_mounts();
     }
     let story = Story::alone();
-    let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
-    let seeds: Box<dyn Iterator<Item = u64>> = match (
-        number("TANDEM_DRIVER_SEED"),
-        number("TANDEM_DRIVER_MINUTES"),
-    ) {
-        (Some(seed), _) => Box::new([seed].into_iter()),
-        (None, Some(minutes)) => {
-            let fresh = std::iter::repeat_with(|| fastrand::u32(..).into());
-            let story = &story;
-            Box::new(fresh.take_while(move |_| story.elapsed() < Duration::from_mins(minutes)))
-        }
-        (None, None) => Box::new(SEEDS.into_iter()),
-    };
+    let seeds = Seeds::from_environment().unwrap().or(SEEDS.to_vec());
     let has_failed = |seed: &u64| {
         // Ports are free again only when their thread has ended.
         let played = std::thread::scope(|scope| scope.spawn(|| play(&story, *seed)).join());

@@ -58,6 +58,7 @@ pub struct Ledger {
     pub(super) counters: BTreeMap<Counter, Sum>,
     pub(super) acknowledged: u64,
     pub(super) unanswered: u64,
+    pub(super) failures: Vec<String>,
     pub(super) gaps: Vec<Gap>,
 }
 
@@ -70,6 +71,11 @@ impl Ledger {
     /// Writes that were refused or never answered.
     pub fn unanswered(&self) -> u64 {
         self.unanswered
+    }
+
+    /// The time and the error of the first few such writes of each writer.
+    pub fn failures(&self) -> &[String] {
+        &self.failures
     }
 
     /// Periods of at least 20 ms in which a writer had no acknowledgement, ordered by their start.
@@ -97,6 +103,7 @@ impl Ledger {
         }
         self.acknowledged += other.acknowledged;
         self.unanswered += other.unanswered;
+        self.failures.extend(other.failures);
         self.gaps.extend(other.gaps);
         self.gaps.sort_by_key(|gap| gap.from);
     }

@@ -11,10 +11,13 @@ use redis::Connection;
 use super::record::{Gap, Ledger};
 use super::step::Step;
 use crate::client::wait_for;
+use crate::story::begin::timestamp;
 use crate::story::instance::Instance;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(2);
 const GAP_MIN: Duration = Duration::from_millis(20);
+/// Number of errors that a writer records.
+const FAILURES_MAX: usize = 8;
 
 /// The write rate and timeout of writers.
 #[derive(Debug, Clone, Copy)]
@@ -129,7 +132,10 @@ fn write_until_refused(
     while !shared.is_over.load(Ordering::Relaxed) {
         let step = Step::choose(keys, number, ledger);
         number += 1;
-        if step.run(connection).is_err() {
+        if let Err(error) = step.run(connection) {
+            if ledger.failures.len() < FAILURES_MAX {
+                ledger.failures.push(format!("{} {error}", timestamp()));
+            }
             return step.unanswered(ledger);
         }
         step.done(ledger);

@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::Result;
 use jiff::Timestamp;
 use tandem_e2e::client::wait_for;
+use tandem_e2e::driver::modules;
 use tandem_e2e::process::{ScratchDirectory, ServerProcess, output_of};
 use tandem_e2e::story::{Instance, Ledger, Server, binary};
 
@@ -56,7 +57,7 @@ impl Archiver {
         let until = until.map_err(|error| error.context(self.process.last_output()))?;
         let mut restore = tool("restore", &self.directory, copy.instance())?;
         output_of(restore.args(["--until", &until.to_string()]))?;
-        super::modules::check(copy.instance(), tag, last_round)?;
+        modules::check(copy.instance(), tag, last_round)?;
         ledgers
             .iter()
             .try_for_each(|it| it.check_all(&[copy.instance()]).map(drop))

@@ -11,11 +11,12 @@ use anyhow::{Context as _, Result};
 use fastrand::Rng;
 use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
+use tandem_e2e::driver::health::REPORT_LIMIT;
 use tandem_e2e::process::{Mount, empty_directory, output_of};
 use tandem_e2e::story::instance::command;
 use tandem_e2e::story::local::{Member, copy_directory, send, wait_for_exit};
 
-use super::check::{self, REPORT_LIMIT};
+use super::check;
 use super::world::{Kind, Unit, World};
 use crate::support::set_cut;
 

@@ -1,12 +1,14 @@
 //! A JSON document and a Bloom filter that grow before each fault, and must have all of it afterwards.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
-use tandem_e2e::client::wait_for;
-use tandem_e2e::story::Instance;
-use tandem_e2e::story::instance::command;
 
-use super::check::HEAL_LIMIT;
+use crate::client::wait_for;
+use crate::story::Instance;
+use crate::story::instance::command;
 
+const WRITE_LIMIT: Duration = Duration::from_secs(90);
 /// Enough for both keys to be stored in pages after a few rounds.
 const ITEMS: usize = 600;
 
@@ -15,7 +17,7 @@ fn items(round: usize) -> Vec<String> {
 }
 
 /// Adds the items of a round. Repeating that changes nothing.
-pub(super) fn write(at: Instance, tag: &str, round: usize) -> Result<()> {
+pub fn write(at: Instance, tag: &str, round: usize) -> Result<()> {
     let mut pipeline = redis::pipe();
     let patch = serde_json::json!({ format!("r{round}"): items(round) });
     pipeline
@@ -27,13 +29,13 @@ pub(super) fn write(at: Instance, tag: &str, round: usize) -> Result<()> {
     pipeline
         .arg(&["CAPACITY", "500", "EXPANSION", "200", "ITEMS"])
         .arg(items(round));
-    wait_for("a document and a filter", HEAL_LIMIT, || {
+    wait_for("a document and a filter", WRITE_LIMIT, || {
         Ok(Some(pipeline.exec(&mut at.connect()?)?))
     })
 }
 
 /// Fails unless an instance has the items of all rounds up to this one.
-pub(super) fn check(at: Instance, tag: &str, last_round: usize) -> Result<()> {
+pub fn check(at: Instance, tag: &str, last_round: usize) -> Result<()> {
     let mut connection = at.connect()?;
     command(&["READONLY"]).exec(&mut connection).ok();
     for round in 0..=last_round {

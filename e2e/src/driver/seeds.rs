@@ -1,0 +1,44 @@
+//! The seeds of a run, from `TANDEM_DRIVER_SEED` and `TANDEM_DRIVER_MINUTES`.
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result};
+
+/// The seeds that a run plays. A seed fixes the choices, but not their timing.
+#[derive(Debug)]
+pub struct Seeds {
+    first: Option<u64>,
+    /// Time after which no further seed begins.
+    pub duration: Option<Duration>,
+}
+
+impl Seeds {
+    /// Reads the variables.
+    pub fn from_environment() -> Result<Self> {
+        Ok(Self {
+            first: number("TANDEM_DRIVER_SEED")?,
+            duration: number("TANDEM_DRIVER_MINUTES")?.map(Duration::from_mins),
+        })
+    }
+
+    /// Returns the requested seeds, or else the `fixed` ones. Those of a timed run are consecutive, so that the
+    /// resources take turns.
+    pub fn or(&self, fixed: Vec<u64>) -> Box<dyn Iterator<Item = u64>> {
+        match (self.first, self.duration) {
+            (None, None) => Box::new(fixed.into_iter()),
+            (Some(seed), None) => Box::new(std::iter::once(seed)),
+            (first, Some(duration)) => {
+                let first = first.unwrap_or_else(|| fastrand::u32(..).into());
+                let begun = Instant::now();
+                Box::new((first..=u64::MAX).take_while(move |_| begun.elapsed() < duration))
+            }
+        }
+    }
+}
+
+fn number(variable: &str) -> Result<Option<u64>> {
+    let parsed = std::env::var(variable).ok().map(|text| text.parse::<u64>());
+    parsed
+        .transpose()
+        .with_context(|| format!("{variable} is not a number"))
+}
