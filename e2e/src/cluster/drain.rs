@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::{Node, Pod};
-use kube::api::{EvictParams, ListParams, Patch, PatchParams};
+use kube::api::{DeleteParams, EvictParams, ListParams, Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
@@ -28,6 +28,26 @@ impl Stage {
         let (parameters, patch) = (PatchParams::default(), Patch::Merge(&change));
         self.cluster().run(nodes.patch(node, &parameters, &patch))?;
         Ok(())
+    }
+
+    /// Deletes the object of a node. Its kubelet creates it again at its next start.
+    pub fn delete_node(&self, node: &str) -> Result<()> {
+        self.cluster().ensure_own()?;
+        let nodes: Api<Node> = Api::all(self.cluster().client());
+        self.cluster()
+            .run(nodes.delete(node, &DeleteParams::default()))?;
+        Ok(())
+    }
+
+    /// Waits until a node exists and has no taint.
+    pub fn wait_for_node(&self, node: &str) -> Result<()> {
+        let nodes: Api<Node> = Api::all(self.cluster().client());
+        wait_until(&format!("{node} accepts pods"), LIMIT, || {
+            let found = self.cluster().run(nodes.get(node))?;
+            let taints = found.spec.and_then(|it| it.taints).unwrap_or_default();
+            ensure!(taints.is_empty(), "{taints:?}");
+            Ok(())
+        })
     }
 
     /// Uncordons every node.

@@ -15,6 +15,7 @@ fn change_nodes() -> Result<()> {
         stage.cordon("n", true),
         stage.change_node("n", &json!({"taints": []})),
         stage.drain("n"),
+        stage.delete_node("n"),
         stage.kill_node("n"),
     ] {
         ensure!(attempt.is_err_and(|error| error.to_string().contains("unset KUBECONFIG")));
