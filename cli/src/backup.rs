@@ -32,6 +32,7 @@ mod time;
 mod transfer;
 mod until;
 mod upkeep;
+mod users;
 mod verify;
 mod window;
 

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! 20261225T030000Z-1f2e3d4c/manifest.json
-//! 20261225T030000Z-1f2e3d4c/<SHA-256>.lz4      one for each part: frames, a digest, or functions
+//! 20261225T030000Z-1f2e3d4c/<SHA-256>.lz4      one for each part: frames, a digest, functions or users
 //! ```
 
 use std::collections::BTreeMap;
@@ -56,6 +56,9 @@ pub(super) struct Manifest {
     pub(super) vectors: BTreeMap<u32, Vec<VvRow>>,
     /// Part with the reply to `FUNCTION DUMP`, if there are functions.
     pub(super) functions: Option<String>,
+    /// Part with the users, if there are any. Earlier releases saved none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) users: Option<String>,
     /// Absent if the release of the server or of the tool had no archives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) base: Option<Base>,
@@ -123,7 +126,10 @@ impl Manifest {
     /// Iterates over the checksums of all parts.
     pub(super) fn parts(&self) -> impl Iterator<Item = &String> {
         let frames = self.databases.values().flatten();
-        frames.chain(self.digests.values()).chain(&self.functions)
+        frames
+            .chain(self.digests.values())
+            .chain(&self.functions)
+            .chain(&self.users)
     }
 
     fn part(&self, checksum: &str) -> Path {

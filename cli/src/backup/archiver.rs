@@ -18,6 +18,7 @@ use super::create::SaveOptions;
 use super::masters::Masters;
 use super::source::{Read, Source, Whereabouts};
 use super::upkeep::{Upkeep, bases};
+use super::users;
 use crate::telemetry;
 
 /// Pause after a read that has reached the end of the log.
@@ -135,6 +136,8 @@ impl Archiver<'_> {
             read_ms: previous_ms,
             complete_ms,
             functions: None,
+            users: None,
+            changed_users: None,
             writer: server.writer,
             shard_writers: Vec::new(),
             masters: Some(Masters::after(complete_ms)),
@@ -200,6 +203,12 @@ impl Archiver<'_> {
                     header.functions = Some(server.keep_alive(log.put_functions(&dump)).await?);
                 }
                 (functions, stored_at, idle) = (dump, None, CHUNK_INTERVAL / 2);
+            }
+            let checksum = batch.users.as_ref().map(users::checksum).transpose()?;
+            if checksum != header.users {
+                header.users = checksum;
+                header.changed_users = batch.users;
+                stored_at = None;
             }
             if batch.is_reordered {
                 header.diverged_ms = batch.read_ms.max(header.read_ms + 1);
@@ -273,6 +282,7 @@ impl Archiver<'_> {
         self.last
             .replace(Some((data_set.to_owned(), header.clone())));
         header.from = header.to.clone();
+        header.changed_users = None;
         Ok(())
     }
 

@@ -10,6 +10,7 @@ use std::ops::RangeInclusive;
 use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_execute::{Dialect, RdbWriter};
+use tandem_link::backup::SavedUsers;
 use tandem_node::import::file::Snapshot;
 use tandem_operator_core::instance_client::Endpoint;
 use tandem_operator_core::system::clock::unix_ms;
@@ -21,6 +22,7 @@ use tandem_proto::value::Value;
 use super::archive::Archive;
 use super::convert::{try_out, write_file};
 use super::until::Plan;
+use super::users::{self, Missing};
 use crate::cluster::Cluster;
 use crate::eviction::Caches;
 use crate::exchange::{Request, errors};
@@ -51,6 +53,14 @@ impl Target<'_> {
             .ask(&["SELECT", &self.database().to_string()])
             .await?;
         Ok(remote)
+    }
+
+    async fn restore_users(&self, saved: &SavedUsers) -> Result<()> {
+        if let Some(mut cluster) = self.cluster.clone() {
+            return users::restore_to_cluster(&mut cluster, saved, Missing::Create).await;
+        }
+        let mut server = self.endpoint.connect(PASSWORD_VARIABLE).await?;
+        users::restore(&mut server, saved, Missing::Create).await
     }
 
     /// Returns the partitions of each shard.
@@ -187,6 +197,7 @@ pub(super) async fn restore(target: &Target<'_>, archive: &Archive, mut plan: Pl
             if saved > 0 { "partition" } else { "database" }
         ));
     }
+    Box::pin(target.restore_users(&plan.users)).await?;
     let mut remote = target.connect().await?;
     if let Some(dump) = plan.functions {
         let replies = remote

@@ -23,7 +23,7 @@ use anyhow::{Context as _, Result};
 use futures::{Stream, TryStreamExt as _, stream};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
-use tandem_link::backup::{Position, for_each_record};
+use tandem_link::backup::{Position, SavedUsers, for_each_record};
 use tandem_merge::stamp::ms_of;
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_proto::{Epoch, ServerId};
@@ -55,6 +55,12 @@ pub(super) struct Header {
     pub(super) complete_ms: u64,
     /// Checksum of the functions at the end of the chunk, if there were any.
     pub(super) functions: Option<String>,
+    /// Checksum of the users at the end of the chunk; `None` if the server or the archiver is of an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) users: Option<String>,
+    /// Those users, unless the archiver's previous chunk has the same. So old passwords expire with the log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) changed_users: Option<SavedUsers>,
     /// Server id, epoch and incarnation under which the server wrote.
     #[serde(default)]
     pub(super) writer: Option<(ServerId, Epoch, u64)>,

@@ -14,8 +14,8 @@ use super::chunks::Log;
 use super::download::Download;
 use super::location::Location;
 use super::save::save;
-use super::sharded;
 use super::transfer::{head, libraries, save_functions};
+use super::{sharded, users};
 use crate::cluster::{Cluster, is_transient};
 
 /// Number of elections after which a backup begins again.
@@ -109,6 +109,8 @@ async fn save_all(download: &mut Download, archive: &Archive) -> Result<Manifest
     );
     let functions = download.call(libraries).await?;
     let storing = save_functions(archive, &mut backup, &functions);
+    download.keep_alive(storing).await??;
+    let storing = users::save(archive, &mut backup, begun.as_ref());
     download.keep_alive(storing).await??;
     backup.base = Base::between(begun, download.call(head).await?);
     Ok(backup)

@@ -81,6 +81,7 @@ async fn list(log: &Log<'_>, options: &LogOptions) -> Result<()> {
         names.try_take_while(|name| future::ok(last.as_ref().is_none_or(|last| name <= last)));
     // The last listed sequence of each writer, because chunks may overlap.
     let (mut listed, mut functions, mut reached) = (BTreeMap::new(), None, None::<Position>);
+    let mut users = None::<String>;
     let mut all = pin!(log.fetch(names.chain(stream::iter(late).map(Ok))));
     while let Some((chunk, frames)) = all.try_next().await? {
         let header = chunk.header;
@@ -109,16 +110,18 @@ async fn list(log: &Log<'_>, options: &LogOptions) -> Result<()> {
             Ok(())
         });
         read.with_context(|| format!("failed to read `{}`", log.path(&chunk.name)))?;
-        let (before, noticed) = (
-            functions.replace(header.functions.clone()),
-            stamp_of_ms(header.read_ms),
-        );
-        if before.is_some_and(|before| before != header.functions)
-            && period.contains(&noticed)
-            && options.key.is_none()
-            && options.database.is_none()
-        {
+        let noticed = stamp_of_ms(header.read_ms);
+        let is_shown =
+            period.contains(&noticed) && options.key.is_none() && options.database.is_none();
+        let before = functions.replace(header.functions.clone());
+        if is_shown && before.is_some_and(|before| before != header.functions) {
             lines.push(row(noticed, "-", "-", "functions changed"));
+        }
+        if let Some(checksum) = header.users {
+            let before = users.replace(checksum.clone());
+            if is_shown && before.is_some_and(|before| before != checksum) {
+                lines.push(row(noticed, "-", "-", "users changed"));
+            }
         }
         lines.sort_by_key(|(time, _)| *time);
         view::put(&lines.into_iter().map(|(_, text)| text).collect::<String>());

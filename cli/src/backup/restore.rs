@@ -12,7 +12,7 @@ use super::archive::{Archive, Listing, Manifest};
 use super::location::Location;
 use super::transfer::{Outcome, keep_alive, libraries, load_functions, send};
 use super::until::{self, Plan};
-use super::{by_keys, sharded};
+use super::{by_keys, sharded, users};
 use crate::cluster::{Cluster, await_map};
 use crate::eviction::Evictions;
 
@@ -99,6 +99,7 @@ pub(crate) async fn run(
         let is_restored = sent.with_context(|| format!("database {saved} was not restored"))?;
         outcome.note(&format!("database {number}"), is_restored);
     }
+    users::restore(&mut server, &plan.users, outcome.missing_users()).await?;
     // An earlier run may have ended between the last database and the functions.
     outcome.is_new |= plan.functions.is_some() && libraries(&mut server).await?.is_empty();
     outcome.ensure_useful()?;

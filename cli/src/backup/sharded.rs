@@ -17,6 +17,7 @@ use super::download::Download;
 use super::save::save;
 use super::transfer::{self, Libraries, Outcome, libraries, load_functions, save_functions, send};
 use super::until::Plan;
+use super::users;
 use crate::cluster::{Cluster, Goal, Unavailable, Visit};
 use crate::eviction::Evictions;
 
@@ -65,6 +66,7 @@ pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Man
         }
     }
     save_functions(archive, &mut backup, &unite(functions)).await?;
+    users::save(archive, &mut backup, begun.as_ref()).await?;
     backup.set_partitions(cluster.map.partitions.iter().map(last_move).collect());
     backup.base = Base::between(begun, head(cluster).await?);
     archive.complete(&backup).await?;
@@ -156,7 +158,7 @@ fn ensure_fits(plan: &Plan, map: &Map) -> Result<()> {
     Ok(())
 }
 
-/// Restores each partition to the shard that serves it, and the functions to every shard, within the cluster's scope.
+/// Restores each partition to the shard that serves it, then the users and functions, within the cluster's scope.
 pub(super) async fn restore(
     cluster: &mut Cluster,
     archive: &Archive,
@@ -187,6 +189,7 @@ pub(super) async fn restore(
         let is_restored = sent.with_context(|| format!("partition {number} was not restored"))?;
         outcome.note(&format!("partition {number}"), is_restored);
     }
+    users::restore_to_cluster(cluster, &plan.users, outcome.missing_users()).await?;
     let shards = cluster.scope().collect();
     match plan.functions {
         Some(dump) => restore_functions(cluster, shards, &dump, outcome).await?,

@@ -238,7 +238,8 @@ impl Source {
         }
     }
 
-    /// Makes one batch of those of all shards, with the functions of the first. Also returns the next `complete_ms`.
+    /// Makes one batch of those of all shards, with the functions and users of the first. Also returns the next
+    /// `complete_ms`.
     fn unite(&self, reads: Vec<Read>) -> Option<(Read, Vec<u64>)> {
         let mut complete_ms = self.complete_ms.clone();
         for Read(batch, ..) in &reads {
@@ -256,6 +257,7 @@ impl Source {
                 all.is_reordered |= batch.is_reordered;
                 all.served.extend(batch.served);
                 all.gaps.extend(batch.gaps);
+                all.users = all.users.take().or(batch.users);
                 let masters = all.masters.take().zip(batch.masters);
                 all.masters = masters.map(|(known, added)| &known | &added);
                 frames.extend(more);

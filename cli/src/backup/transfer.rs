@@ -16,6 +16,7 @@ use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use super::archive::{Archive, Manifest};
 use super::chunks::Log;
 use super::until::Continuation;
+use super::users::Missing;
 use crate::exchange::field;
 
 /// Interval of pings; shorter than the smallest idle `timeout` of a server.
@@ -118,10 +119,23 @@ impl Outcome {
         self.has_skipped |= !is_restored;
     }
 
+    fn is_useful(&self) -> bool {
+        self.is_new || !self.has_skipped || self.if_missing
+    }
+
+    /// Decides about the users that the target lacks. A restore that is repeated by mistake must grant no access.
+    pub(super) fn missing_users(&self) -> Missing {
+        if self.is_useful() {
+            Missing::Create
+        } else {
+            Missing::Report
+        }
+    }
+
     /// Fails if the user expects data back that the target has changed or deleted since the backup.
     pub(super) fn ensure_useful(&self) -> Result<()> {
         ensure!(
-            self.is_new || !self.has_skipped || self.if_missing,
+            self.is_useful(),
             "nothing was restored: a restore does not undo later writes or deletions; restore into a new server or resource"
         );
         Ok(())

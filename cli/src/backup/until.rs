@@ -7,7 +7,7 @@ use std::pin::pin;
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
-use tandem_link::backup::{BackupError, Position, Replay, for_each_record};
+use tandem_link::backup::{BackupError, Position, Replay, SavedUsers, for_each_record};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::{NEVER, Stamp};
 use tandem_operator_core::tools::restore::Selection;
@@ -18,6 +18,7 @@ use super::chunks::{Chunk, Header, Log, Name};
 use super::late::{Found, Gap, Later, OVERLAP_MS};
 use super::store::Damaged;
 use super::time::{stamp_at, time_at, time_of};
+use super::users;
 
 /// The contents of a restore.
 pub(super) struct Plan {
@@ -26,6 +27,7 @@ pub(super) struct Plan {
     pub(super) databases: BTreeMap<u32, Option<Continuation>>,
     /// A reply to `FUNCTION DUMP`.
     pub(super) functions: Option<Vec<u8>>,
+    pub(super) users: SavedUsers,
 }
 
 impl Plan {
@@ -40,9 +42,14 @@ impl Plan {
             Some(part) if only.is_none() => Some(archive.get(&backup, part).await?),
             _ => None,
         };
+        let users = match only {
+            Some(_) => SavedUsers::default(),
+            None => users::load(archive, &backup).await?,
+        };
         Ok(Self {
             databases: numbers.map(|number| (*number, None)).collect(),
             functions,
+            users,
             backup,
         })
     }
@@ -110,6 +117,12 @@ pub(super) async fn plan(
             "warning: the functions are those of {}, and changed around the moment\n",
             time_at(header.read_ms)
         ));
+    }
+    if only.is_none()
+        && let Some(checksum) = &moment.header.users
+        && *checksum != users::checksum(&walk.plan.users)?
+    {
+        view::complain("warning: the users changed around the moment; check them with ACL LIST\n");
     }
     let later = Later::new(&log, moment, until).await?;
     let mut late = pin!(log.fetch(stream::iter(later.chunks().await?).map(Ok)));
@@ -341,6 +354,13 @@ impl<'w> Walk<'w> {
             self.offer(&chunk.name, &frames)?;
             reached.join(&header.to);
             complete_ms = complete_ms.max(header.complete_ms);
+            // A backup has the users of its beginning, and the functions of its end.
+            if self.only.is_none()
+                && (self.base.begun_ms..ms_of(self.until)).contains(&header.read_ms)
+                && let Some(changed) = &header.changed_users
+            {
+                self.plan.users.clone_from(changed);
+            }
             if (self.base.ended_ms..ms_of(self.until)).contains(&header.read_ms) {
                 self.last_before = Some(header.clone());
             }

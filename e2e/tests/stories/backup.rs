@@ -9,6 +9,7 @@ mod resume;
 mod seaweed;
 mod sharded;
 mod upkeep;
+mod users;
 mod verify;
 mod wrong_answers;
 mod year;

@@ -208,7 +208,7 @@ fn check_restore(files: &Path, store: &str, options: &str) -> Result<Server> {
     let server = Server::start(&[])?;
     restore(server.instance(), &files.join(store), options)?;
     let mut replies = recorded_replies(&files.join("replies.json"))?;
-    // A backup has no users.
+    // The backups of earlier releases have no users.
     replies.retain(|query, _| !query.starts_with("ACL"));
     check_replies(server.instance(), &replies)?;
     Ok(server)

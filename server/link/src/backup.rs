@@ -23,6 +23,7 @@ mod replay;
 mod request;
 mod restore;
 mod tail;
+mod users;
 
 pub use digest::{Compared, Digest, Digesting, Mark};
 pub use error::BackupError;
@@ -33,3 +34,4 @@ pub use replay::Replay;
 pub use request::{Content, Request, WINDOW_PIECES};
 pub use restore::{Restore, Restored};
 pub use tail::{Batch, Tail};
+pub use users::SavedUsers;

@@ -144,6 +144,19 @@ fn load_library(at: Instance, name: &str) -> Result<()> {
     at.ask(&["FUNCTION", "LOAD", &code])
 }
 
+/// Creates the user `app` on every shard.
+fn add_user(cluster: &Cluster) -> Result<()> {
+    ask::<()>(cluster.at(0), "ACL SETUSER app on >secret")?;
+    wait_for_user(cluster.at(1))
+}
+
+fn wait_for_user(at: Instance) -> Result<()> {
+    wait_for("the user", TIMEOUT, || {
+        let names: Vec<String> = ask(at, "ACL USERS")?;
+        Ok((names == ["app", "default"]).then_some(()))
+    })
+}
+
 /// Runs `work` while a client increments a key on whichever shard takes it. `work` sees the acknowledged value.
 fn while_counting<T>(
     shards: [Instance; 2],
@@ -174,6 +187,7 @@ fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
     old.fill()?;
     load_library(old.at(0), "first")?;
     load_library(old.at(1), "second")?;
+    add_user(&old)?;
     old.relocate(0, 1)?;
     let backup = format!("backup {store}");
     let before = while_counting([old.at(0), old.at(1)], &counter, |count| {
@@ -203,6 +217,7 @@ fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
     for server in &new.servers {
         ask::<()>(server.instance(), "FCALL first 0")?;
         ask::<()>(server.instance(), "FCALL second 0")?;
+        wait_for_user(server.instance())?;
     }
     fails(
         new.at(0),
@@ -389,10 +404,12 @@ fn a_backup_is_restored_into_any_number_of_partitions() -> Result<()> {
     ask::<()>(old.at(1), &format!("XGROUP CREATE {stream} group 0"))?;
     ask::<()>(old.at(1), &format!("PEXPIREAT {stream} 99999999999000"))?;
     load_library(first, "library")?;
+    add_user(&old)?;
     succeeds(first, &format!("backup {store}"))?;
     let is_equal = |at: Instance| {
         let text = succeeds(at, &format!("compare {} --timeout 0", first.address()))?;
         ensure!(text.contains("0 keys differ, 151 were read"), "{text}");
+        wait_for_user(at)?;
         ask::<()>(at, "FCALL library 0")
     };
 

@@ -19,7 +19,7 @@ pub struct Selection {
     /// Only warn if the archived log cannot give exactly the writes before that time
     #[arg(long, requires = "until")]
     pub inexact: bool,
-    /// Restore only this database, without the functions
+    /// Restore only this database, without the users and functions
     #[arg(long, value_name = "NUMBER")]
     pub database: Option<u32>,
     /// Its number here, if a duplication renumbers it

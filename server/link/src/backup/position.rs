@@ -1,6 +1,7 @@
 //! Positions in the logs of all databases. They mean the same on every instance, so they survive a failover. Their
 //! JSON form is stored in archives.
 
+use super::users::SavedUsers;
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -58,18 +59,24 @@ pub struct Head {
     pub position: Position,
     /// Unix milliseconds that are later than the instance's clock and than all these records.
     pub after_ms: u64,
+    /// The users at that time. Earlier releases omit them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<SavedUsers>,
 }
 
 impl Head {
-    /// Returns the end of the logs of two shards.
+    /// Returns the end of the logs of two shards. Shards share their users, so those of one suffice.
     #[must_use]
     pub fn joined(mut self, other: &Self) -> Self {
         self.position.join(&other.position);
         self.after_ms = self.after_ms.max(other.after_ms);
+        if self.users.is_none() {
+            self.users.clone_from(&other.users);
+        }
         self
     }
 
-    /// Returns the current end of the logs.
+    /// Returns the current end of the logs, without the users.
     pub fn of(store: &Store, now: Stamp) -> Self {
         let numbering = store.numberings().current();
         let (mut databases, mut latest) = (BTreeMap::new(), now);
@@ -86,6 +93,7 @@ impl Head {
                 databases,
             },
             after_ms: ms_of(latest) + 1,
+            users: None,
         }
     }
 }

@@ -7,6 +7,7 @@
 use super::error::BackupError;
 use super::frames::without_numbering;
 use super::position::{Head, Position};
+use super::users::SavedUsers;
 use crate::message::RecordsFrame;
 use crate::reservations::Frontier;
 use crate::session::origins::announce_origins;
@@ -56,6 +57,9 @@ pub struct Batch {
     /// In a shard, the server ids of all masters that can write to the served partitions. Earlier releases omit them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub masters: Option<BTreeSet<ServerId>>,
+    /// The users just before the step. Earlier releases omit them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub users: Option<SavedUsers>,
 }
 
 /// The state of the logs at one time.
@@ -181,6 +185,7 @@ impl Tail {
             served: self.complete.served.clone(),
             gaps,
             masters: None,
+            users: None,
         })
     }
 

@@ -18,6 +18,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_acl::{DEFAULT_USER, User};
 use tandem_config::{Config, acl_file};
+use tandem_link::backup::SavedUsers;
 use tandem_lock::{Mutex, RwLock, order};
 use tandem_proto::Refusal;
 use tandem_store::{Locked, Lsn, SYSTEM, StoreError};
@@ -166,6 +167,20 @@ impl Users {
             .filter_map(|name| table.find_latest(name))
             .cloned()
             .collect()
+    }
+
+    /// Returns the stored users for a backup, without the changes that wait for a majority.
+    ///
+    /// The other sources are left out: a restore would store their users, which would then outlive their lines.
+    pub(crate) fn export(&self, instance: &Instance) -> Result<SavedUsers, StoreError> {
+        self.load_stored(instance)?;
+        self.apply_committed(instance);
+        let accounts = self.table.read().stored.committed.clone();
+        let mut saved = SavedUsers::default();
+        for (name, account) in accounts {
+            saved.insert(name, account.user.rules());
+        }
+        Ok(saved)
     }
 
     /// Checks whether commands can change a user.

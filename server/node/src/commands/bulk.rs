@@ -190,7 +190,8 @@ fn archive(
     let instance = &server.instance;
     let progress = match command {
         ArchiveCommand::Head => {
-            let head = Head::of(&instance.store, instance.clock.now());
+            let mut head = Head::of(&instance.store, instance.clock.now());
+            head.users = Some(server.frontend.users.export(instance)?);
             reply.bulk(&serde_json::to_vec(&head)?);
             return Ok(());
         }
@@ -205,9 +206,10 @@ fn archive(
                 }
                 None => previous.context("no reading has begun; give a position")?,
             };
-            // Before the batch, so that the functions are never newer than its time.
+            // Before the batch, so that the functions and users are never newer than its time.
             let functions = dump_functions(instance)?;
-            match reading.next(instance)? {
+            let users = server.frontend.users.export(instance)?;
+            match reading.next(instance, users)? {
                 Piece::Gap(reason) => reply.bulk(reason.as_bytes()),
                 Piece::Frames(frames, batch) => {
                     reply.array(3);

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use tandem_link::Frontier;
-use tandem_link::backup::{BackupError, Batch, Position, Progress, Tail};
+use tandem_link::backup::{BackupError, Batch, Position, Progress, SavedUsers, Tail};
 use tandem_lock::{Mutex, order};
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Kind, Origin};
@@ -62,8 +62,8 @@ impl Reading {
         reading
     }
 
-    /// Returns the next piece. Blocks.
-    pub(crate) fn next(&mut self, instance: &Instance) -> Result<Piece> {
+    /// Returns the next piece. If that begins a batch, the batch gets `users`. Blocks.
+    pub(crate) fn next(&mut self, instance: &Instance, users: SavedUsers) -> Result<Piece> {
         let (batch, mut frames) = if let Some(unread) = self.unread.take() {
             unread
         } else {
@@ -81,6 +81,7 @@ impl Reading {
                 stepped => {
                     let mut batch = stepped?;
                     batch.masters = masters_of(instance, &batch.served);
+                    batch.users = Some(users);
                     (batch, frames.into())
                 }
             }

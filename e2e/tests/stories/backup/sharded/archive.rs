@@ -7,7 +7,7 @@ use tandem_e2e::story::{Server, Story};
 use tandem_proto::shards::ShardStatus;
 
 use super::writers::{Numbers, Routed};
-use super::{Cluster, PARTITIONS, key_of, load_library};
+use super::{Cluster, PARTITIONS, add_user, key_of, load_library, wait_for_user};
 use crate::backup::archive::{Store, moment};
 use crate::duplication::site::ask;
 use crate::stage::TIMEOUT;
@@ -77,6 +77,7 @@ fn a_flushall_is_undone_across_a_resharding() -> Result<()> {
         let archiver = store.archive(cluster.at(1))?;
         cluster.wait_for_archive()?;
         load_library(cluster.at(1), "library")?;
+        add_user(&cluster)?;
         cluster.map.shards.insert(2, third);
         for (partition, to) in [(2, 2), (1, 2)] {
             cluster.relocate(partition, to)?;
@@ -131,6 +132,7 @@ fn a_flushall_is_undone_across_a_resharding() -> Result<()> {
         store.run(at, &format!("restore --until {until}"))?;
         numbers.check(at)?;
         ask::<()>(at, "FCALL library 0")?;
+        wait_for_user(at)?;
     }
     Ok(())
 }
