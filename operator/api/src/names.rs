@@ -16,6 +16,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+/// Distance of a successor's ordinal from that of its predecessor.
+const SUCCESSOR_OFFSET: u8 = 100;
+
 /// Maximum length of a resource name. It leaves room for `-<group>-<ordinal>` and a volume's suffix in a DNS label.
 pub const RESOURCE_NAME_MAX: usize = 40;
 
@@ -212,6 +215,27 @@ impl InstanceName {
             .rsplit_once('-')
             .and_then(|(_, ordinal)| ordinal.parse().ok())
             .unwrap_or(0)
+    }
+
+    /// Returns the name of the temporary instance that fills the next volume of this one.
+    #[must_use]
+    pub fn successor(&self) -> Self {
+        self.with_ordinal(self.ordinal().saturating_add(SUCCESSOR_OFFSET))
+    }
+
+    /// Whether it names a successor.
+    pub fn is_successor(&self) -> bool {
+        (SUCCESSOR_OFFSET..2 * SUCCESSOR_OFFSET).contains(&self.ordinal())
+    }
+
+    /// Returns the instance whose successor this is.
+    pub fn predecessor(&self) -> Option<Self> {
+        self.is_successor()
+            .then(|| self.with_ordinal(self.ordinal() - SUCCESSOR_OFFSET))
+    }
+
+    fn with_ordinal(&self, ordinal: u8) -> Self {
+        Self(format!("{}-{}-{ordinal}", self.resource(), self.group()))
     }
 }
 

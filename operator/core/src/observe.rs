@@ -35,6 +35,7 @@ pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Obser
         retained: runtime.retained(),
         since_routed_ms: runtime.since_routed_ms(),
         obstacles: runtime.obstacles(),
-        free_nodes: runtime.free_nodes(),
+        room: runtime.room(),
+        shard_groups: runtime.shard_groups(),
     })
 }

@@ -7,8 +7,7 @@ use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance, GroupPlan};
-use tandem_plan::placement::FreeNode;
-use tandem_plan::step::Place;
+use tandem_plan::placement::{Place, Room, ShardGroup};
 use tandem_plan::{Address, Claim, Obstacle, Placement, Process, Reply, Request};
 use tokio::sync::Notify;
 
@@ -138,7 +137,16 @@ pub trait Runtime: Send + Sync + 'static {
         self.replace(instance)
     }
 
-    /// Recreates an instance on another node. A runtime without nodes is never asked to.
+    /// Begins to move a replica to a node outside of `avoid`. A runtime without nodes is never asked to.
+    fn begin_move(
+        &self,
+        instance: &DesiredInstance,
+        _avoid: &[Place],
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        self.replace(instance)
+    }
+
+    /// Recreates an instance on its next volume. A runtime without nodes is never asked to.
     fn relocate(
         &self,
         instance: &DesiredInstance,
@@ -147,8 +155,13 @@ pub trait Runtime: Send + Sync + 'static {
         self.replace(instance)
     }
 
-    /// Returns, for groups with two instances in one place, the nodes to which one of them could move.
-    fn free_nodes(&self) -> BTreeMap<GroupName, Vec<FreeNode>> {
+    /// Returns the groups of all shards, if the resource is a shard on a runtime with nodes.
+    fn shard_groups(&self) -> Vec<ShardGroup> {
+        Vec::new()
+    }
+
+    /// Returns the room that each group has for moves.
+    fn room(&self) -> BTreeMap<GroupName, Room> {
         BTreeMap::new()
     }
 

@@ -45,6 +45,9 @@ pub enum Error {
     /// The name of an object is unavailable until its deletion completes.
     #[error("{kind} `{name}` is being deleted; another one is made when it is gone")]
     Terminating { kind: &'static str, name: String },
+    /// Two pods must not use one volume.
+    #[error("volume `{name}` is still used by a successor")]
+    VolumeInUse { name: String },
     /// An object of a deleted resource with the same name awaits garbage collection.
     #[error("{kind} `{name}` of the former resource of this name is being deleted")]
     FormerObject { kind: String, name: String },

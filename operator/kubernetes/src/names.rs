@@ -67,7 +67,7 @@ pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 /// Annotation of a volume claim that its instance has left for good: the reason.
 pub const RETIRED: &str = "tandem.dev/retired";
-/// Annotation of a volume claim: when its instance was moved out of a crowded place, in Unix milliseconds.
+/// Annotation of a volume claim: when it took part in a move that may not have helped, in Unix milliseconds.
 pub const MOVED_AT: &str = "tandem.dev/moved-at-ms";
 /// Label of a pod with its own name. A Service can thus switch to exactly one pod in a single write.
 pub const POD: &str = "tandem.dev/pod";

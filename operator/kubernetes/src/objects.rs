@@ -1,6 +1,7 @@
 //! The desired Kubernetes objects: pure builders, one file per concern.
 
 mod admission;
+pub(crate) mod avoidance;
 pub(crate) mod backup;
 pub mod children;
 mod connection;

@@ -10,6 +10,7 @@ mod invitations;
 mod nodes;
 mod owned;
 pub mod password;
+mod places;
 mod pod_actions;
 pub mod repair;
 pub mod reports;

@@ -297,6 +297,7 @@ fn eligibility(
         ),
         (seen.placement.terminating, "is being deleted"),
         (seen.placement.fenced, "is fenced"),
+        (name.is_successor(), "only fills the volume of a replica"),
         (
             status.priority == 0,
             "has replica-priority 0, which is never promoted",

@@ -155,6 +155,23 @@ pub fn event(step: &Step, observed: &Observed) -> Option<Event> {
             Reason::InstanceRestarted,
             format!("{instance} is restarted: {reason}"),
         )),
+        Step::Stop { instance } if instance.is_successor() => {
+            let outcome = if observed.instances.get(instance)?.placement.is_handed_over {
+                "restarts on its volume"
+            } else {
+                "keeps its own volume"
+            };
+            let replica = instance.predecessor()?;
+            let message = format!("the successor {instance} is removed, and {replica} {outcome}");
+            Some(Event::new(Reason::InstanceStopped, message))
+        }
+        // A quota can refuse a successor for a long time.
+        Step::Move { instance, .. } if !observed.attempts.contains_key(&step.key()) => {
+            let message = format!(
+                "{instance} begins to move; it gives up no volume before another is filled"
+            );
+            Some(Event::new(Reason::InstanceRelocated, message))
+        }
         Step::Stop { instance } => {
             let is_fenced = observed.instances.get(instance)?.placement.fenced;
             let how = if is_fenced {

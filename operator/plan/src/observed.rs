@@ -11,8 +11,7 @@ use tandem_proto::{Code, Refusal};
 
 use crate::claim::Claim;
 use crate::obstacle::Obstacle;
-use crate::placement::FreeNode;
-use crate::placement::Placement;
+use crate::placement::{Placement, Room, ShardGroup};
 use crate::request::Request;
 use crate::stalls::Allowance;
 use crate::step::StepKey;
@@ -39,8 +38,10 @@ pub struct Observed {
     pub since_routed_ms: BTreeMap<InstanceName, u64>,
     /// Problems with objects other than the instances.
     pub obstacles: Vec<Obstacle>,
-    /// For groups with two instances in one place: the nodes to which one of them could move.
-    pub free_nodes: BTreeMap<GroupName, Vec<FreeNode>>,
+    /// The room for moves. A group without an entry is spread already, or the runtime cannot spread it.
+    pub room: BTreeMap<GroupName, Room>,
+    /// For a shard: the groups of all shards of its cluster, in the same order for each.
+    pub shard_groups: Vec<ShardGroup>,
 }
 
 /// Identity of the data on a volume.

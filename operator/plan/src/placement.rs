@@ -2,6 +2,7 @@
 //! run. A runtime without such information uses the default.
 
 use serde::{Deserialize, Serialize};
+use tandem_api::InstanceName;
 use tandem_proto::Contact;
 
 /// Why the pod of an instance is kept although its volume was deleted.
@@ -29,6 +30,8 @@ pub struct Placement {
     pub resizable: bool,
     /// Whether its volume was deleted, and only exists until the pod is replaced. It implies `outdated`.
     pub volume_deleted: bool,
+    /// Whether it is a successor whose volume has become that of its predecessor.
+    pub is_handed_over: bool,
     /// Whether `spec.maintenance` stops it. The planner sets this.
     pub fenced: bool,
     /// A persistent problem that keeps it from running.
@@ -43,7 +46,54 @@ pub struct Placement {
     pub external: Option<Contact>,
 }
 
-/// A node that would accept an instance.
+/// A place that an instance leaves or avoids.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Place {
+    /// A node that is lost.
+    LostNode(String),
+    /// A lost node whose volume may have writes that no other instance has.
+    LostWithWrites(String),
+    /// A node that works.
+    Node(String),
+    /// A zone.
+    Zone(String),
+}
+
+impl std::fmt::Display for Place {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::LostNode(name) => write!(f, "the lost node {name}"),
+            Self::LostWithWrites(name) => {
+                write!(f, "the lost node {name}, which may have unmerged writes")
+            }
+            Self::Node(name) => write!(f, "node {name}"),
+            Self::Zone(name) => write!(f, "zone {name}"),
+        }
+    }
+}
+
+/// The nodes of one group of a `ShardedCluster`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ShardGroup {
+    /// The holder of its claim.
+    pub primary: InstanceName,
+    /// The node of that instance.
+    pub node: String,
+    /// The nodes of the replicas that are ready, and do not have to leave.
+    pub replica_nodes: Vec<String>,
+}
+
+/// The possibilities of a group to move a replica.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Room {
+    /// The nodes that are open to it.
+    Nodes(Vec<FreeNode>),
+    /// None for now, because a recent move has not helped.
+    Paused,
+}
+
+/// A node that would accept an instance, if it has the resources.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FreeNode {
     /// Its name.

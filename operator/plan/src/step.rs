@@ -9,6 +9,8 @@ use tandem_proto::status::quorum::{Preferences, Stamp, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Epoch, InstanceId, ServerId};
 
+pub use crate::placement::Place;
+
 /// An action on one instance. The epoch in a step is that of the claim it was planned under; the claim is read again
 /// before each disruptive step.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -129,7 +131,14 @@ pub enum Step {
         /// The reason for the replacement.
         reason: String,
     },
-    /// Recreates an instance on another node. If its volume cannot follow, it gets a new one, and the old one is kept.
+    /// Begins the move of a replica: starts its successor, or restarts it if its volume can follow it to another node.
+    Move {
+        /// The replica.
+        instance: InstanceName,
+        /// The places that are no better. Without any, it needs a new volume rather than another node.
+        avoid: Vec<Place>,
+    },
+    /// Recreates an instance on the volume of its successor, or else on an empty one. The old volume is kept.
     Relocate {
         /// The instance.
         instance: InstanceName,
@@ -195,28 +204,6 @@ pub enum Step {
     },
 }
 
-/// The place that a relocated instance leaves.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Place {
-    /// A node that is lost.
-    LostNode(String),
-    /// A node with too many instances of its group.
-    Node(String),
-    /// A zone with too many instances of its group.
-    Zone(String),
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::LostNode(name) => write!(f, "the lost node {name}"),
-            Self::Node(name) => write!(f, "node {name}"),
-            Self::Zone(name) => write!(f, "zone {name}"),
-        }
-    }
-}
-
 /// The part of a promotion that concerns quorum mode.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct QuorumPromotion {
@@ -274,6 +261,7 @@ impl Step {
             | Self::Restart { instance, .. }
             | Self::Stop { instance }
             | Self::Replace { instance, .. }
+            | Self::Move { instance, .. }
             | Self::Relocate { instance, .. }
             | Self::Resize { instance }
             | Self::Disconnect { instance }
@@ -320,6 +308,7 @@ impl Step {
             Self::Restart { instance, .. } => format!("restart {instance}"),
             Self::Stop { instance } => format!("remove {instance}"),
             Self::Replace { instance, .. } => format!("replace {instance}"),
+            Self::Move { instance, .. } => format!("begin the move of {instance}"),
             Self::Relocate { instance, from } => format!("move {instance} away from {from}"),
             Self::Resize { instance } => format!("resize {instance}"),
             Self::Disconnect { instance } => format!("disconnect the clients of {instance}"),
@@ -341,6 +330,7 @@ impl Step {
             | Self::FullResync { .. }
             | Self::Restart { .. }
             | Self::Stop { .. }
+            | Self::Move { .. }
             | Self::Relocate { .. }
             | Self::Resize { .. }
             | Self::Replace { .. } => true,
@@ -369,6 +359,7 @@ impl Step {
             Self::Restart { .. }
                 | Self::Stop { .. }
                 | Self::Replace { .. }
+                | Self::Move { .. }
                 | Self::Relocate { .. }
                 | Self::FullResync { .. }
         );
@@ -546,6 +537,10 @@ impl fmt::Display for Step {
             Self::Stop { instance } => write!(f, "stop {instance}"),
             Self::Replace { instance, reason } => {
                 write!(f, "replace {instance}{}", because(reason))
+            }
+            Self::Move { instance, avoid } => {
+                write!(f, "move {instance}")?;
+                avoid.iter().try_for_each(|it| write!(f, ", not to {it}"))
             }
             Self::Relocate { instance, from } => write!(f, "relocate {instance} from {from}"),
             Self::Resize { instance } => write!(f, "resize {instance}"),

@@ -138,6 +138,9 @@ impl<R: Runtime> StepTask<R> {
             Step::Start { .. } => from_runtime(self.runtime.start(self.desired()?).await)?,
             Step::Restart { .. } => from_runtime(self.runtime.restart(self.desired()?).await)?,
             Step::Replace { .. } => from_runtime(self.runtime.replace(self.desired()?).await)?,
+            Step::Move { avoid, .. } => {
+                from_runtime(self.runtime.begin_move(self.desired()?, avoid).await)?;
+            }
             Step::Relocate { from, .. } => {
                 from_runtime(self.runtime.relocate(self.desired()?, from).await)?;
             }

@@ -95,6 +95,17 @@ impl<K: Resource + Cached> Cache<K> {
             .collect()
     }
 
+    /// Returns the matching objects of all resources.
+    pub(crate) fn select(&self, matches: impl Fn(&K) -> bool) -> Vec<(Key, Arc<K>)> {
+        let mut found = Vec::new();
+        for (key, own) in &*self.objects.read() {
+            let all = own.values().filter_map(Entry::object);
+            let matching = all.filter(|object| matches(object));
+            found.extend(matching.map(|object| (key.clone(), Arc::clone(object))));
+        }
+        found
+    }
+
     pub fn get(&self, key: &Key, name: &str) -> Option<Arc<K>> {
         let objects = self.objects.read();
         objects.get(key)?.get(name)?.object().cloned()

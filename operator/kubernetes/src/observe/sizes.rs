@@ -97,6 +97,10 @@ fn smallest<'a>(volumes: impl Iterator<Item = &'a PersistentVolumeClaim>) -> Opt
 
 /// Returns the requested size and the capacity of a volume.
 fn sizes(volume: &PersistentVolumeClaim) -> Option<(&str, Option<&str>)> {
+    // A claim cannot be resized before it is bound, and that of a successor may never be.
+    if volume.status.as_ref().and_then(|it| it.phase.as_deref()) == Some("Pending") {
+        return None;
+    }
     let resources = volume.spec.as_ref()?.resources.as_ref()?;
     let asked = &resources.requests.as_ref()?.get("storage")?.0;
     let capacity = volume

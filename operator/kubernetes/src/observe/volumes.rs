@@ -15,6 +15,11 @@ use super::sizes;
 use crate::desired::Desired;
 use crate::names;
 
+/// Pause after a move that may not have helped, and has left no volume behind.
+const MOVE_PAUSE_MS: u64 = 15_000;
+/// Time for which such a move lengthens later pauses: 30 days.
+const MOVE_MEMORY_MS: u64 = 30 * 86_400_000;
+
 /// Volume claims by name.
 pub(crate) type Volumes = BTreeMap<String, Arc<PersistentVolumeClaim>>;
 
@@ -28,20 +33,76 @@ pub(crate) fn is_retired(volume: &PersistentVolumeClaim) -> bool {
     annotation(volume, names::RETIRED).is_some()
 }
 
-/// Returns the name of the claim for the next pod of an instance: its latest one, or a new one if that is retired.
-pub(crate) fn current(volumes: &Volumes, instance: &InstanceName) -> String {
+/// Returns the claims of an instance by their numbers.
+fn numbered<'a>(
+    volumes: &'a Volumes,
+    instance: &InstanceName,
+) -> BTreeMap<u32, &'a PersistentVolumeClaim> {
     let first = names::volume(instance);
-    let numbered = volumes.iter().filter_map(|(name, volume)| {
+    let own = volumes.iter().filter_map(|(name, volume)| {
         let number = match name.strip_prefix(&first)? {
             "" => 0,
             suffix => suffix.strip_prefix('.')?.parse::<u32>().ok()?,
         };
-        Some(number.saturating_add(u32::from(is_retired(volume))))
+        Some((number, volume.as_ref()))
     });
-    match numbered.max() {
-        None | Some(0) => first,
-        Some(number) => format!("{first}.{number}"),
+    own.collect()
+}
+
+/// Returns the name of the claim at `index` among those of an instance that are not retired, or else a new name.
+fn unretired(volumes: &Volumes, instance: &InstanceName, index: usize) -> String {
+    let own = numbered(volumes, instance);
+    let new = own
+        .last_key_value()
+        .map_or(0, |(last, _)| last.saturating_add(1));
+    let mut usable = own.iter().filter(|(_, volume)| !is_retired(volume));
+    let first = names::volume(instance);
+    match usable.nth(index).map_or(new, |(number, _)| *number) {
+        0 => first,
+        number => format!("{first}.{number}"),
     }
+}
+
+/// Returns the name of the claim for the next pod of an instance: its first one that is not retired, or a new one.
+pub(crate) fn current(volumes: &Volumes, instance: &InstanceName) -> String {
+    unretired(volumes, instance, 0)
+}
+
+/// Returns the name of the claim for the successor of an instance. Retiring the current claim makes this one current,
+/// so a move takes effect with a single write.
+pub(crate) fn of_successor(volumes: &Volumes, instance: &InstanceName) -> String {
+    unretired(volumes, instance, 1)
+}
+
+/// Whether a claim has a volume.
+pub(crate) fn is_bound(volume: &PersistentVolumeClaim) -> bool {
+    volume
+        .spec
+        .as_ref()
+        .is_some_and(|it| it.volume_name.is_some())
+}
+
+/// Returns the time since a claim took part in a move that may not have helped.
+pub(crate) fn since_move_ms(volume: &PersistentVolumeClaim, now_ms: u64) -> Option<u64> {
+    let at_ms: u64 = annotation(volume, names::MOVED_AT)?.parse().ok()?;
+    Some(now_ms.saturating_sub(at_ms))
+}
+
+/// Whether an instance pauses after such a move. The operator cannot delete volumes, so each one that these moves have
+/// left behind makes the pause four times as long.
+pub(crate) fn is_move_paused(volumes: &Volumes, instance: &InstanceName, now_ms: u64) -> bool {
+    let mut pause_ms = MOVE_PAUSE_MS;
+    let mut latest_ms = u64::MAX;
+    for volume in numbered(volumes, instance).into_values() {
+        let Some(age_ms) = since_move_ms(volume, now_ms) else {
+            continue;
+        };
+        latest_ms = latest_ms.min(age_ms);
+        if is_retired(volume) && age_ms < MOVE_MEMORY_MS {
+            pause_ms = pause_ms.saturating_mul(4);
+        }
+    }
+    latest_ms < pause_ms
 }
 
 /// Names the volume of each member in a status, and lists the other volumes as unused.

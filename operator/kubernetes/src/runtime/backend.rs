@@ -17,8 +17,7 @@ use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::GroupPlan;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
-use tandem_plan::placement::FreeNode;
-use tandem_plan::step::Place;
+use tandem_plan::placement::{Place, Room, ShardGroup};
 use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
 use tandem_plan::{Claim, Obstacle, ObstacleKind, Request};
 use tokio::sync::Notify;
@@ -27,8 +26,9 @@ use super::answered::Answered;
 use super::arrange::{self, Repair, Services};
 use super::claims::Claims;
 use super::invitations::Invitations;
-use super::nodes::{self, Pins};
+use super::nodes::Pins;
 use super::owned::Owned;
+use super::places;
 use super::pod_actions::PodActions;
 use super::specification::Specification;
 use crate::archive::{self, Change};
@@ -164,6 +164,8 @@ impl KubernetesRuntime {
     /// Adds the volume claims to `status`.
     pub fn report_volumes(&self, status: &mut FleetStatus) {
         volumes::report(self.own(&self.desired()).all_volumes(), status);
+        let is_unused = |claim: &String| !self.own(&self.desired()).is_used_by_successor(claim);
+        status.unused_volumes.retain(is_unused);
     }
 
     /// Adds the backups, the archive and the restore to `status`. `previous` is the status that was published last.
@@ -213,6 +215,7 @@ impl KubernetesRuntime {
         let mut found = observe_pod(pod, node, volume.as_deref(), revision);
         self.pins
             .locate(&self.world, pod, volume.as_ref(), &mut found.placement);
+        places::describe_successor(self.own(desired), name, pod, &mut found.placement);
         found.placement.external = self.own(desired).external_contact(name, pod);
         let mut seen = self.runs.note(name, found);
         if desired.refused_config.is_some() {
@@ -370,12 +373,25 @@ impl Runtime for KubernetesRuntime {
         Box::pin(self.pod_actions(&self.desired()).relocate(instance, from)).await
     }
 
-    fn free_nodes(&self) -> BTreeMap<GroupName, Vec<FreeNode>> {
-        nodes::free_nodes(self.own(&self.desired()))
+    async fn begin_move(&self, instance: &DesiredInstance, avoid: &[Place]) -> Result<(), Error> {
+        // A quota that refuses a successor must not end `Ready`. The failed step shows in the status.
+        let writes = Writes::new(Arc::clone(&self.world));
+        let desired = self.desired();
+        let mut actions = self.pod_actions(&desired);
+        actions.writes = &writes;
+        Box::pin(actions.begin_move(instance, avoid)).await
+    }
+
+    fn shard_groups(&self) -> Vec<ShardGroup> {
+        places::shard_groups(self.own(&self.desired()))
+    }
+
+    fn room(&self) -> BTreeMap<GroupName, Room> {
+        places::room_of_groups(self.own(&self.desired()))
     }
 
     async fn stop(&self, instance: &InstanceName) -> Result<(), Error> {
-        self.pod_actions(&self.desired()).stop(instance).await
+        Box::pin(self.pod_actions(&self.desired()).stop(instance)).await
     }
 
     fn access(&self) -> Access {

@@ -1,8 +1,8 @@
-//! What the planner needs to know about nodes: which instances have lost theirs, and where there is room.
+//! Finds the instances that have lost their nodes.
 //!
 //! A volume that is *pinned* to a node is gone with it. Any other can follow its pod, so the pod waits for a node.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,23 +11,18 @@ use k8s_openapi::jiff::Timestamp;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, ResourceExt as _};
 use parking_lot::Mutex;
-use tandem_api::GroupName;
-use tandem_plan::placement::{FreeNode, Placement, Trouble};
+use tandem_plan::placement::{Placement, Trouble};
 
-use super::owned::Owned;
 use crate::cache::nodes::NodeView;
-use crate::cache::room;
-use crate::names::{MOVED_AT, ZONE, instance_of_volume};
+use crate::names::ZONE;
 use crate::observe::diagnosis::{SELECTED_NODE, stranded_since};
-use crate::observe::volumes::{annotation, is_retired};
+use crate::observe::volumes::annotation;
 use crate::watch::world::World;
 
-/// Pause after a move in which the volume has followed its pod.
-const MOVE_PAUSE_MS: i64 = 3_600_000;
 /// Time after which a volume is read again that could not be read.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
-fn zone_of(node: &Node) -> Option<String> {
+pub(super) fn zone_of(node: &Node) -> Option<String> {
     node.metadata.labels.as_ref()?.get(ZONE).cloned()
 }
 
@@ -173,54 +168,4 @@ impl Pins {
         });
         Some(())
     }
-}
-
-/// Returns the nodes that would accept an instance, for each group with two instances in one place. Moves may not help,
-/// so a group leaves behind no more volumes than it has nodes, and pauses after a move with its volume.
-pub(crate) fn free_nodes(own: Owned<'_>) -> BTreeMap<GroupName, Vec<FreeNode>> {
-    let Some(nodes) = own.world.nodes() else {
-        return BTreeMap::new();
-    };
-    let pods = own.pods();
-    let may_move = |group: &GroupName| {
-        let pods = pods
-            .iter()
-            .filter(|(name, _)| name.group() == group.as_str());
-        let names = pods.filter_map(|(_, pod)| pod.spec.as_ref()?.node_name.as_deref());
-        let places = names.clone().map(|name| {
-            node(own.world, name)
-                .and_then(|it| zone_of(&it))
-                .unwrap_or_else(|| name.to_owned())
-        });
-        let (mut left_behind, mut is_pausing) = (0, false);
-        for (name, claim) in &own.all_volumes() {
-            let moved_ms = annotation(claim, MOVED_AT).and_then(|it| it.parse::<i64>().ok());
-            let is_own = instance_of_volume(name).is_some_and(|it| it.group() == group.as_str());
-            match moved_ms.filter(|_| is_own) {
-                Some(_) if is_retired(claim) => left_behind += 1,
-                Some(at) => is_pausing |= Timestamp::now().as_millisecond() - at < MOVE_PAUSE_MS,
-                None => {}
-            }
-        }
-        let is_crowded = places.clone().collect::<BTreeSet<_>>().len() < places.count();
-        is_crowded && !is_pausing && left_behind < names.collect::<BTreeSet<_>>().len()
-    };
-    let groups = own.desired.valid.groups.iter();
-    let groups =
-        groups.filter(|it| it.template.scheduling.affinity.is_none() && may_move(&it.name));
-    groups
-        .map(|group| {
-            let open = nodes
-                .state()
-                .into_iter()
-                .filter(|it| room::accepts(it, &group.template.scheduling));
-            let free = open.filter_map(|it| {
-                Some(FreeNode {
-                    name: it.metadata.name.clone()?,
-                    zone: zone_of(&it),
-                })
-            });
-            (group.name.clone(), free.collect())
-        })
-        .collect()
 }

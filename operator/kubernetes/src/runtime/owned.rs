@@ -95,6 +95,12 @@ impl Owned<'_> {
         self.world.volumes.get(&self.desired.key, &claim)
     }
 
+    /// Whether the pod of a successor mounts a claim.
+    pub(crate) fn is_used_by_successor(self, claim: &str) -> bool {
+        let pod = names::instance_of_volume(claim).and_then(|it| self.pod(&it.successor()));
+        pod.is_some_and(|pod| slim::claim_of(&pod) == Some(claim))
+    }
+
     /// Returns the volumes, including retired ones.
     pub(crate) fn all_volumes(self) -> Volumes {
         let mut volumes = self.world.volumes.of(&self.desired.key);

@@ -1,14 +1,13 @@
 //! Creates and deletes pods and the objects that they need.
 
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::api::{Patch, PatchParams};
 use kube::{Api, ResourceExt as _};
-use serde_json::Map;
-use serde_json::json;
+use serde_json::{Value, json};
 use tandem_api::InstanceName;
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_plan::outcome::DesiredInstance;
-use tandem_plan::step::Place;
+use tandem_plan::placement::Place;
 
 use super::nodes::read_pin;
 use super::owned::Owned;
@@ -17,8 +16,8 @@ use crate::cache::slim::is_misplaced;
 use crate::error::Error;
 use crate::names::{self, CONTAINER, RESIZE_REFUSED, REVISION, REVISION_PARTS};
 use crate::names::{MOVED_AT, RETIRED};
-use crate::objects::{self, children};
-use crate::observe::diagnosis::has_ended;
+use crate::objects::{self, avoidance, children};
+use crate::observe::diagnosis::{SELECTED_NODE, has_ended};
 use crate::observe::volumes;
 use crate::observe::volumes::size_of_new;
 use crate::ownership;
@@ -29,6 +28,8 @@ use crate::write::writer::Writes;
 
 /// Grace period of a pod that is killed. With 0 its object could disappear before its container.
 const KILL_SECONDS: u32 = 1;
+/// Time for which a replica that has moved with its volume does not try that again: a day.
+const FOLLOW_PAUSE_MS: u64 = 86_400_000;
 
 /// Actions on the pods of one resource.
 #[derive(Debug, Clone, Copy)]
@@ -62,6 +63,9 @@ impl PodActions<'_> {
         }
         self.ensure_prerequisites().await?;
         let claim = volumes::current(&own.all_volumes(), name);
+        if own.is_used_by_successor(&claim) {
+            return Err(Error::VolumeInUse { name: claim });
+        }
         self.ensure_volume(instance, claim.clone()).await?;
         let mut pod = objects::pod(self.own.desired, instance);
         mount(&mut pod, &names::volume(name), claim);
@@ -86,15 +90,95 @@ impl PodActions<'_> {
     pub(crate) async fn replace(self, instance: &DesiredInstance) -> Result<(), Error> {
         match self.own.pod(&instance.name) {
             Some(pod) => {
-                self.check_successor(instance).await?;
+                self.check_next_pod(instance).await?;
                 self.delete(&pod, None).await
             }
             None => self.start(instance).await,
         }
     }
 
-    /// Removes the pod of an instance, so that the next plan creates it elsewhere. A volume that cannot follow is retired
-    /// first. The pod of a lost node may still run, but then on a volume and with an id that no longer count.
+    /// Creates the successor of a replica, on the replica's next claim.
+    ///
+    /// A volume that can follow its pod needs no copy, so the replica is only restarted at first. If the scheduler puts
+    /// it back, the next attempt creates a successor.
+    pub(crate) async fn begin_move(
+        self,
+        instance: &DesiredInstance,
+        avoid: &[Place],
+    ) -> Result<(), Error> {
+        let name = &instance.name;
+        let successor = DesiredInstance {
+            name: name.successor(),
+            ..instance.clone()
+        };
+        let Some(old) = self
+            .own
+            .pod(name)
+            .and_then(|pod| self.own.volume_of(name, &pod))
+        else {
+            return Ok(());
+        };
+        if self.own.pod(&successor.name).is_some() || self.discard_next_volume(name).await? {
+            return Ok(());
+        }
+        self.check_next_pod(instance).await?;
+        let needs_only_node =
+            !avoid.is_empty() && avoid.iter().all(|it| matches!(it, Place::Node(_)));
+        let has_tried =
+            volumes::since_move_ms(&old, unix_ms()).is_some_and(|ms| ms < FOLLOW_PAUSE_MS);
+        if needs_only_node && !has_tried && self.can_follow(&old).await? {
+            tracing::info!(instance = %name, "restarting a replica whose volume can follow it");
+            self.annotate(&old, json!({MOVED_AT: unix_ms().to_string()}))
+                .await?;
+            return self.stop(name).await;
+        }
+        let claim = volumes::of_successor(&self.own.all_volumes(), name);
+        tracing::info!(instance = %name, %claim, ?avoid, "creating a successor");
+        self.ensure_volume(instance, claim.clone()).await?;
+        let mut pod = objects::pod(self.own.desired, &successor);
+        mount(&mut pod, &names::volume(&successor.name), claim);
+        avoidance::avoid(&mut pod, avoid);
+        self.create("Pod", successor.name.to_string(), &pod).await
+    }
+
+    /// Whether a claim has a volume that is not pinned to a node.
+    async fn can_follow(self, claim: &PersistentVolumeClaim) -> Result<bool, Error> {
+        let name = claim.name_any();
+        let pin = read_pin(self.own.world, claim).await;
+        let pin = pin.map_err(Error::api("read the volume of", &name))?;
+        Ok(volumes::is_bound(claim) && pin.is_none())
+    }
+
+    /// Retires the claim of a cancelled move, and returns whether there was one. A claim that has neither a node nor a
+    /// volume is kept for the next move.
+    async fn discard_next_volume(self, instance: &InstanceName) -> Result<bool, Error> {
+        let all = self.own.all_volumes();
+        let Some(claim) = all.get(&volumes::of_successor(&all, instance)) else {
+            return Ok(false);
+        };
+        if !volumes::is_bound(claim) && volumes::annotation(claim, SELECTED_NODE).is_none() {
+            return Ok(false);
+        }
+        tracing::info!(%instance, claim = %claim.name_any(), "retiring the volume of a cancelled move");
+        let marks = json!({RETIRED: "its move was cancelled", MOVED_AT: unix_ms().to_string()});
+        self.annotate(claim, marks).await?;
+        Ok(true)
+    }
+
+    async fn annotate(
+        self,
+        claim: &PersistentVolumeClaim,
+        annotations: Value,
+    ) -> Result<(), Error> {
+        let target = Target::new("PersistentVolumeClaim", claim.name_any(), Part::Metadata);
+        let change = json!({"metadata": {"annotations": annotations}});
+        self.writes
+            .merge(self.own.desired, &target, &claim.metadata, change)
+            .await
+    }
+
+    /// Retires the volume of an instance and removes its pod, so that the next plan creates it on its next volume. The
+    /// pod of a lost node may still run, but then on a volume and with an id that no longer count.
     pub(crate) async fn relocate(
         self,
         instance: &DesiredInstance,
@@ -103,29 +187,38 @@ impl PodActions<'_> {
         let Some(pod) = self.own.pod(&instance.name) else {
             return Ok(());
         };
-        self.check_successor(instance).await?;
-        let is_lost = matches!(from, Place::LostNode(_));
+        self.check_next_pod(instance).await?;
+        let is_lost = matches!(from, Place::LostNode(_) | Place::LostWithWrites(_));
+        let successor = instance.name.successor();
+        let next = self
+            .own
+            .pod(&successor)
+            .and_then(|it| self.own.volume_of(&successor, &it));
+        match next.filter(|it| !volumes::is_retired(it)) {
+            // The next pod may take such a volume back to the crowded node.
+            Some(next) if self.can_follow(&next).await.unwrap_or(true) => {
+                self.annotate(&next, json!({MOVED_AT: unix_ms().to_string()}))
+                    .await?;
+            }
+            Some(_) => {}
+            None if is_lost => {
+                self.discard_next_volume(&instance.name).await?;
+            }
+            // The successor has disappeared since the plan.
+            None => return Ok(()),
+        }
         if let Some(claim) = self.own.volume_of(&instance.name, &pod) {
-            let can_follow = matches!(from, Place::Node(_))
-                && read_pin(self.own.world, &claim)
-                    .await
-                    .map_err(Error::api("read the volume of", instance.name.as_str()))?
-                    .is_none();
-            let mut annotations = Map::new();
-            annotations
-                .extend((!can_follow).then(|| (RETIRED.into(), json!(format!("left {from}")))));
-            annotations.extend((!is_lost).then(|| (MOVED_AT.into(), json!(unix_ms().to_string()))));
-            let target = Target::new("PersistentVolumeClaim", claim.name_any(), Part::Metadata);
-            let change = json!({"metadata": {"annotations": annotations}});
-            self.writes
-                .merge(self.own.desired, &target, &claim.metadata, change)
-                .await?;
+            let mut marks = json!({RETIRED: format!("left {from}")});
+            if let Place::LostWithWrites(node) = from {
+                marks[names::UNMERGED] = json!(node);
+            }
+            self.annotate(&claim, marks).await?;
         }
         self.delete(&pod, is_lost.then_some(0)).await
     }
 
     /// Validates the next pod of an instance with a dry run, so that a mistake does not cost the running pod.
-    async fn check_successor(self, instance: &DesiredInstance) -> Result<(), Error> {
+    async fn check_next_pod(self, instance: &DesiredInstance) -> Result<(), Error> {
         let Owned { world, desired } = self.own;
         if let Some(name) = &desired.valid.secret_name {
             let found = secret::read(world, &desired.key.namespace, name).await?;
@@ -189,12 +282,19 @@ impl PodActions<'_> {
             .await
     }
 
-    /// Shuts down an instance.
+    /// Shuts down an instance. The volume of a successor is retired, unless it was handed over.
     pub(crate) async fn stop(self, instance: &InstanceName) -> Result<(), Error> {
-        match self.own.pod(instance) {
-            Some(pod) => self.delete(&pod, None).await,
-            None => Ok(()),
+        let Some(pod) = self.own.pod(instance) else {
+            return Ok(());
+        };
+        if let Some(predecessor) = instance.predecessor() {
+            self.discard_next_volume(&predecessor).await?;
         }
+        let node = self.own.node_of(&pod);
+        let is_lost = node.is_some_and(|node| node.is_none_or(|node| !node.reports));
+        // Only its kubelet would end the wait of a pod that is terminating.
+        let is_stuck = is_lost && pod.metadata.deletion_timestamp.is_some();
+        self.delete(&pod, is_stuck.then_some(0)).await
     }
 
     /// Creates the volume of an instance. Volumes outlive the resource, so the resource must still exist.
@@ -279,7 +379,7 @@ impl PodActions<'_> {
 }
 
 /// Makes a pod mount `claim` instead of the first claim of its instance.
-fn mount(pod: &mut Pod, first: &str, claim: String) {
+pub(super) fn mount(pod: &mut Pod, first: &str, claim: String) {
     let volumes = pod.spec.iter_mut().flat_map(|it| &mut it.volumes).flatten();
     let mut claims = volumes.filter_map(|it| it.persistent_volume_claim.as_mut());
     if let Some(found) = claims.find(|it| it.claim_name == first) {

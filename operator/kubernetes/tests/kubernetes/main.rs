@@ -13,6 +13,7 @@ mod backups;
 mod cel;
 mod claims;
 mod hub_cluster;
+mod moves;
 mod objects;
 mod operating;
 mod policies;

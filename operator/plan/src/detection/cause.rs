@@ -67,7 +67,7 @@ pub enum Cause {
     },
     /// A scale-down removes the instance.
     Surplus,
-    /// The primary shares its node with that of another group, so both could fail together.
+    /// The primary shares its node with that of another group or shard, so both could fail together.
     Together {
         /// The shared node.
         node: String,
@@ -100,7 +100,7 @@ impl std::fmt::Display for Cause {
             Self::Leaving { why } | Self::Defect { why } => f.write_str(why),
             Self::Outdated { what } => write!(f, "to be replaced, changed: {what}"),
             Self::Surplus => f.write_str("the number of replicas was lowered"),
-            Self::Together { node } => write!(f, "both masters are on node {node}"),
+            Self::Together { node } => write!(f, "several masters are on node {node}"),
         }
     }
 }

@@ -4,6 +4,7 @@ use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
 
 use super::specification::{Fleet, GroupKind, GroupSpec};
+use super::successor::Successor;
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::group::{
@@ -34,6 +35,8 @@ pub(super) struct GroupState<'a> {
     pub(super) unwanted: Vec<InstanceName>,
     /// Surplus instances whose votes may still be needed. They are kept running.
     pub(super) voting_surplus: Vec<InstanceName>,
+    /// The temporary instance of a replica that moves. It is a participant while it answers.
+    pub(super) successor: Option<Successor>,
     /// The stored claim.
     pub(super) claim: Option<&'a Claim>,
     /// Instances that are desired or still running. They vote, and may have data.
@@ -78,6 +81,7 @@ impl GroupState<'_> {
             server_id: self.spec.server_id,
             instances: &self.participants,
             desired: &self.instances,
+            voting_successor: self.successor.as_ref().and_then(Successor::voter),
             is_quorum: self.spec.is_quorum,
             peer_witnesses: &self.peer_witnesses,
             is_failover_paused: self.is_failover_paused,
@@ -133,6 +137,13 @@ fn decide_group<'a>(
         .map(|claim| claim.instance.clone())
         .collect();
     let instances = fleet.instances(spec, claim);
+    // When all instances stop, a successor is one more that is unwanted.
+    let successor = if spec.kind == GroupKind::Removed || fleet.maintenance.hibernate {
+        None
+    } else {
+        Successor::find(fleet, spec, &instances, observed)
+    };
+    let successor_name = successor.as_ref().map(|it| &it.name);
     let is_own = |name: &&InstanceName| {
         let group = fleet.group_of(name);
         group.is_some_and(|group| group.name == spec.name)
@@ -140,25 +151,16 @@ fn decide_group<'a>(
     let unwanted: Vec<InstanceName> = observed
         .instances
         .keys()
-        .filter(|name| is_own(name) && !instances.contains(name))
+        .filter(|name| is_own(name) && !instances.contains(name) && Some(*name) != successor_name)
         .cloned()
         .collect();
-    let still_runs = |name: &&InstanceName| {
-        observed
-            .instances
-            .get(*name)
-            .is_some_and(|seen| !seen.is_gone())
-    };
-    let participants: Vec<InstanceName> = instances
-        .iter()
-        .chain(unwanted.iter().filter(still_runs))
-        .cloned()
-        .collect();
+    let participants = participants(&instances, &unwanted, successor_name, observed, clock);
     let group = Group {
         name: &spec.name,
         server_id: spec.server_id,
         instances: &participants,
         desired: &instances,
+        voting_successor: successor.as_ref().and_then(Successor::voter),
         is_quorum: spec.is_quorum,
         peer_witnesses: &peer_witnesses,
         is_failover_paused: fleet.maintenance.pause_failover,
@@ -182,6 +184,8 @@ fn decide_group<'a>(
         (GroupKind::Leaving, Some(claim)) => decide_demoted(group, claim, observed, clock),
         _ => decide(group, observed, clock),
     };
+    // A successor serves no clients, and does not count as a replica.
+    decision.followers.retain(|it| Some(it) != successor_name);
     let is_halted = fleet.pause || fleet.maintenance.hibernate;
     if is_halted {
         pause_elections(group, &mut decision, observed, clock);
@@ -199,12 +203,31 @@ fn decide_group<'a>(
         voting_surplus: voting_surplus(fleet, spec, &instances, observed),
         instances,
         unwanted,
+        successor,
         claim,
         participants,
         peer_witnesses,
         step_down_cause: None,
         decision,
     }
+}
+
+/// Returns the desired instances, the unwanted ones that still run, and a successor that answers. A silent successor
+/// has no writes of its own, so no failover waits for it.
+fn participants(
+    desired: &[InstanceName],
+    unwanted: &[InstanceName],
+    successor: Option<&InstanceName>,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Vec<InstanceName> {
+    let still_runs = |name: &&InstanceName| {
+        let seen = observed.instances.get(*name);
+        seen.is_some_and(|seen| !seen.is_gone())
+    };
+    let answering = successor.filter(|name| observed.fresh_status(name, clock.timing).is_some());
+    let running = desired.iter().chain(unwanted.iter().filter(still_runs));
+    running.chain(answering).cloned().collect()
 }
 
 /// Returns the instances outside `desired` that have a seat, or have crashed while earlier seats count.
@@ -221,6 +244,7 @@ fn voting_surplus(
     let crashed = observed.instances.iter().filter(|(name, seen)| {
         matches!(seen.process, Process::Exited { .. })
             && name.group() == spec.name.as_str()
+            && !name.is_successor()
             && !electorate.earlier.is_empty()
             && !electorate.seats.contains_key(*name)
     });

@@ -23,6 +23,8 @@ pub struct Group<'a> {
     pub instances: &'a [InstanceName],
     /// Those of them that should run.
     pub desired: &'a [InstanceName],
+    /// A successor that should have the seat of its predecessor.
+    pub voting_successor: Option<&'a InstanceName>,
     /// Whether the specification asks for quorum mode.
     pub is_quorum: bool,
     /// Primaries of linked groups, which vote in failure detection.

@@ -178,9 +178,14 @@ fn binding_preferences(
         wanted.voters.clone_from(&binding.voters.current);
     }
     let entry = |id: &InstanceId| {
-        let known = electorate
-            .name_of(id)
-            .and_then(|name| priority(name, claim, observed, clock));
+        let known = electorate.name_of(id).and_then(|name| {
+            // A successor votes, but does not stand.
+            let successor = observed.last_status(&name.successor());
+            if successor.is_some_and(|it| it.instance_id == *id) {
+                return Some(0);
+            }
+            priority(name, claim, observed, clock)
+        });
         let stored = charter.map(|it| it.priority_of(id));
         Some((id.clone(), known.or(stored)?))
     };

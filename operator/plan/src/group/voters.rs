@@ -201,6 +201,14 @@ fn wanted_seats(
             seats.insert(name.clone(), status.instance_id.clone());
         }
     }
+    // The seat keeps the name of the replica, which will restart on the successor's volume.
+    seats.retain(|name, _| !name.is_successor());
+    if let Some(successor) = group.voting_successor
+        && let Some(status) = observed.fresh_status(successor, clock.timing)
+        && let Some(seat) = successor.predecessor().and_then(|it| seats.get_mut(&it))
+    {
+        seat.clone_from(&status.instance_id);
+    }
     let mut staying = seats.clone();
     staying.retain(|name, _| group.desired.contains(name));
     let in_sync = staying.values().filter(|id| leader.in_sync.contains(id));

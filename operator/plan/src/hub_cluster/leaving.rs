@@ -66,7 +66,8 @@ fn leaving(
     if (is_removed || members.is_none()) && instances.iter().all(is_gone) {
         return None;
     }
-    let highest = instances.iter().map(|name| name.ordinal()).max();
+    let lasting = instances.iter().filter(|name| !name.is_successor());
+    let highest = lasting.map(|name| name.ordinal()).max();
     Some(GroupSpec {
         name,
         server_id,

@@ -22,6 +22,7 @@ mod maintenance;
 mod messages;
 mod obstacles;
 mod pair;
+mod placement;
 mod promotion_timeout;
 mod redundancy;
 mod repair;

@@ -20,7 +20,7 @@ use tandem_api::{
 use tandem_plan::claim::FailedPromotion;
 use tandem_plan::electorate::Electorate;
 use tandem_plan::fleet::FleetPlan;
-use tandem_plan::placement::FreeNode;
+use tandem_plan::placement::{FreeNode, Room};
 use tandem_plan::stalls::Allowance;
 use tandem_plan::{
     Address, Answer, Attempt, Claim, InstanceObservation, Kind, Observed, Obstacle, Placement,
@@ -269,6 +269,8 @@ fn plan_for<K: Kind, S>(
     for group in drawn {
         (group.server_id, group.is_id_generated) = (server_id(group.name.as_str()), false);
     }
+    let free = fixture.free.into_iter();
+    let free = free.map(|(name, zone)| FreeNode { name, zone });
     let mut observed = Observed {
         instances: fixture
             .instances
@@ -298,15 +300,8 @@ fn plan_for<K: Kind, S>(
             })
             .collect(),
         services: fixture.services,
-        free_nodes: [(
-            GroupName::parse("a").expect("a name"),
-            fixture
-                .free
-                .into_iter()
-                .map(|(name, zone)| FreeNode { name, zone })
-                .collect(),
-        )]
-        .into(),
+        room: [(GroupName::a(), Room::Nodes(free.collect()))].into(),
+        shard_groups: Vec::new(),
         attempts: fixture
             .attempts
             .into_iter()
