@@ -3,4 +3,5 @@
 pub mod invitation;
 pub mod kinds;
 pub mod server_config;
+pub mod users_file;
 pub mod yaml;

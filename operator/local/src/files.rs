@@ -6,3 +6,4 @@ pub mod layout;
 pub mod reports;
 pub mod secret;
 pub mod state;
+pub(crate) mod users;

@@ -31,6 +31,11 @@ pub fn read(path: &Path) -> Result<Vec<u8>, Error> {
     text::read(path).map_err(|error| Error::Read(path.into(), error))
 }
 
+/// Like [`read`], for the bytes of a file.
+pub fn decode(path: &Path, bytes: &[u8]) -> Result<Vec<u8>, Error> {
+    text::normalize(bytes).map_err(|error| Error::Read(path.into(), error))
+}
+
 /// Returns the users in the text of an ACL file, without the default user if the configuration defines it.
 pub fn parse(path: &Path, text: &[u8], config: &Config) -> Result<BTreeMap<String, User>, Error> {
     let mut users = parse_file(text, config.acl_pubsub_default)

@@ -58,6 +58,12 @@ pub(crate) fn find(name: &str) -> Option<Foreign> {
     })
 }
 
+/// Explains why a setting has no effect. Returns `None` if it has one, or describes the actual behaviour.
+pub fn why_ignored(key: &str, value: &str) -> Option<&'static str> {
+    let foreign = find(key)?;
+    (!foreign.holds(value)).then_some(foreign.reason)
+}
+
 /// Returns all keys without effect.
 pub(crate) fn all() -> impl Iterator<Item = Foreign> {
     GROUPS

@@ -1,10 +1,12 @@
 //! The server's configuration keys: those reserved for the operator, those that apply live, and those that need a
 //! restart.
 
+use kube::core::{Message, Rule};
+
 /// Reserved keys, with their aliases: the operator sets them, they name a file, or they would lock the operator out.
 /// Together with [`LIVE_KEYS`] and [`START_KEYS`], these are all keys of the server; a test of the operator checks
 /// that.
-pub const OPERATOR_KEYS: [&str; 62] = [
+pub const OPERATOR_KEYS: [&str; 61] = [
     "port",
     "bind",
     "dir",
@@ -65,7 +67,6 @@ pub const OPERATOR_KEYS: [&str; 62] = [
     "supervised",
     "pidfile",
     "include",
-    "rename-command",
     "user",
 ];
 
@@ -183,27 +184,20 @@ pub const LIVE_KEYS: [LiveKey; 49] = [
     live("write-throttling-by-size", ""),
 ];
 
-/// Returns all keys that users may set, with their aliases.
+/// Returns the server's own keys that users may set, with their aliases.
 pub fn user_keys() -> impl Iterator<Item = &'static str> {
     let live = LIVE_KEYS.iter().flat_map(|key| [Some(key.name), key.alias]);
     live.flatten().chain(START_KEYS)
 }
 
-/// Returns the CEL rule that rejects reserved keys in `spec.config`.
-pub(crate) fn no_reserved_keys() -> String {
-    format!("self.all(k, !(k in {}))", cel_list(OPERATOR_KEYS))
-}
-
-/// Returns the CEL rule that rejects unknown keys in `spec.config`. Reserved keys pass, so that the other rule reports
-/// them with its own message.
-pub(crate) fn no_unknown_keys() -> String {
-    let known = user_keys().chain(OPERATOR_KEYS);
-    format!("self.all(k, k in {})", cel_list(known))
-}
-
-fn cel_list(words: impl IntoIterator<Item = &'static str>) -> String {
-    let quoted: Vec<String> = words.into_iter().map(|word| format!("'{word}'")).collect();
-    format!("[{}]", quoted.join(","))
+/// Refuses the reserved keys in `spec.config`. The operator checks the others, with the server's parser.
+pub(crate) fn no_reserved_keys() -> Rule {
+    let keys = format!("['{}']", OPERATOR_KEYS.join("','"));
+    // The API server would refuse `+` in place of `format`, because it cannot estimate the cost.
+    let message = format!(
+        "'`%s` is set by the operator; remove it from spec.config'.format([{keys}.filter(k, k in self)[0]])"
+    );
+    Rule::new(format!("self.all(k, !(k in {keys}))")).message(Message::Expression(message))
 }
 
 /// Returns the live key with this name or alias.

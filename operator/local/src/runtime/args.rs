@@ -1,11 +1,13 @@
 //! The command line of an instance, and the configuration file for its password.
 
+use tandem_operator_core::resource::server_config;
 use tandem_plan::fleet::{Fleet, GroupKind, HUB_KEY, RW_PORT_KEY};
 use tandem_plan::outcome::DesiredInstance;
 
 use crate::error::Error;
 use crate::files::layout::Layout;
 use crate::files::secret::write_private;
+use crate::files::users;
 use crate::net::ports::Ports;
 
 /// Returns the arguments of an instance. It starts without a role, and the controller assigns one.
@@ -35,10 +37,10 @@ pub(crate) fn arguments(
     for (key, value) in fixed.into_iter().chain(rw).chain(sentinel) {
         arguments.extend([format!("--{key}"), value]);
     }
-    if let Some(name) = &valid.users_secret {
+    if valid.users_secret.is_some() {
         arguments.extend([
             "--aclfile".into(),
-            layout.secret(name).display().to_string(),
+            users::copy_path(layout, valid).display().to_string(),
         ]);
     }
     let group = valid.group_of(&instance.name);
@@ -48,9 +50,7 @@ pub(crate) fn arguments(
     for (key, value) in &valid.derived_config {
         arguments.extend([format!("--{key}"), value.clone()]);
     }
-    for (key, value) in &valid.config {
-        arguments.extend([format!("--{key}"), value.clone()]);
-    }
+    arguments.extend(server_config::arguments(&valid.config));
     arguments
 }
 

@@ -1,11 +1,11 @@
 //! Checks the lists of keys in the resource definitions against the server's configuration.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use tandem_api::instances::{LIVE_KEYS, OPERATOR_KEYS, START_KEYS};
 use tandem_config::{Config, applies_live, is_key};
 
-use super::separate;
+use super::{arguments, ignored, separate};
 use crate::error::chain;
 
 /// Returns the keys that users may set and that do, or do not, apply without a restart.
@@ -70,5 +70,44 @@ fn a_rejected_setting_is_reported_with_a_remedy() {
     assert_eq!(message.len(), expected.len(), "{message:?}");
     for (message, expected) in message.iter().zip(expected) {
         assert!(message.contains(expected), "{message}");
+    }
+}
+
+#[test]
+fn the_keys_of_a_redis_file_are_accepted_and_those_without_effect_are_reported() {
+    let config = [
+        ("appendonly", "yes"),
+        ("rename-command", r#"FLUSHDB "" KEYS list-keys"#),
+        ("save", "900 1"),
+        ("server_cpulist", "--port 1"),
+    ];
+    let config = BTreeMap::from(config.map(|(key, value)| (key.to_string(), value.to_string())));
+    assert_eq!(separate(&config).0, config);
+    let server = Config::parse(None, &arguments(&config)).unwrap();
+    assert!(server.command_names.lookup(b"FLUSHDB").is_none());
+    assert!(server.command_names.lookup(b"list-keys").is_some());
+    assert_eq!(server.get("port"), Config::default().get("port"));
+    let reports = ignored(&config);
+    let keys = reports.iter().filter_map(|it| it.message.split('`').nth(1));
+    assert_eq!(keys.collect::<Vec<_>>(), ["save", "server_cpulist"]);
+}
+
+#[test]
+fn each_refusal_names_its_key() {
+    for (key, value) in [
+        ("client-output-buffer-limit", "\"normal"),
+        ("loadmodule", "search.so"),
+        ("Maxmemory", "1gb"),
+        ("maxmemry", "1gb"),
+        ("rename-command", "FLUSHALL"),
+        ("rename-command", "FLUSHALL get"),
+        ("rename-command", "FLUSHALL --port"),
+        ("rename-command", "FLUSHALL '' config ''"),
+        ("user", "app on"),
+    ] {
+        let (_, refused) = separate(&[(key.to_string(), value.to_string())].into());
+        assert_eq!(refused.len(), 1, "{key} {value}");
+        let message = chain(&refused[0]);
+        assert!(message.contains(&format!("`{key}`")), "{message}");
     }
 }
