@@ -15,7 +15,7 @@ spec:
   template:
     metadata:
       {{- $annotations := merge dict (.Values.podAnnotations | default dict) (dict "kubectl.kubernetes.io/default-container" "operator") }}
-      {{- include "tandem.metadataWith" (list . .Values.podLabels $annotations) | nindent 6 }}
+      {{- include "tandem.metadataWith" (list . (merge (dict "tandem.dev/operator" "true") (.Values.podLabels | default dict)) $annotations) | nindent 6 }}
     spec:
       serviceAccountName: {{ include "tandem.serviceAccountName" . }}
       automountServiceAccountToken: true

@@ -64,7 +64,7 @@ mod tests {
     use crate::{DoubleMaster, Duplication, HubCluster, ShardedCluster, SingleMaster};
 
     /// Maximum size of one CRD as minified JSON with all descriptions, in bytes.
-    const SIZE_MAX_BYTES: usize = 96 * 1024;
+    const SIZE_MAX_BYTES: usize = 128 * 1024;
 
     #[test]
     fn definitions_are_structural_and_small() {

@@ -118,14 +118,17 @@ pub(crate) fn content(desired: &Value, live: Option<&Value>, is_exact: bool) -> 
             let mut change = Map::new();
             for (key, value) in fields {
                 let is_exact = is_exact || matches!(key.as_str(), "selector" | "jobTemplate");
-                if let Some(missing) = content(value, live.get(key), is_exact) {
+                if is_peer_selector(key) && !live.contains_key(key) {
+                    change.insert(key.clone(), value.clone());
+                } else if let Some(missing) = content(value, live.get(key), is_exact) {
                     change.insert(key.clone(), missing);
                 }
             }
             let surplus = live
                 .iter()
                 // The API server chooses it.
-                .filter(|(key, value)| is_exact && *key != "nodePort" && !is_empty(value))
+                .filter(|(key, _)| is_exact && *key != "nodePort")
+                .filter(|(key, value)| is_peer_selector(key) || !is_empty(value))
                 .filter(|(key, _)| !fields.contains_key(*key));
             change.extend(surplus.map(|(key, _)| (key.clone(), Value::Null)));
             (!change.is_empty()).then_some(Value::Object(change))
@@ -141,6 +144,11 @@ pub(crate) fn content(desired: &Value, live: Option<&Value>, is_exact: bool) -> 
         }
         (_, Some(live)) => (desired != live).then(|| desired.clone()),
     }
+}
+
+/// Whether a field selects everything if it is empty, which differs from its absence.
+fn is_peer_selector(key: &str) -> bool {
+    matches!(key, "podSelector" | "namespaceSelector")
 }
 
 /// Whether a stored object reflects a merge patch.

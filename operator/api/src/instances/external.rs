@@ -16,11 +16,19 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::metadata::no_reserved_label;
-use super::services::ServiceType;
+use super::services::{
+    ServiceType, TrafficPolicy, ranges_need_a_load_balancer, traffic_policy_needs_exposure,
+};
 
 /// A Service for each instance, with the name of that instance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = ranges_need_a_load_balancer(),
+    validation = traffic_policy_needs_exposure(),
+    validation = Rule::new("!has(self.loadBalancerClass) || self.type == 'LoadBalancer'")
+        .message("loadBalancerClass needs type LoadBalancer"),
+)]
 pub struct ExternalAccess {
     /// Type of the Services. Clients are given the address of the load balancer, or that of the instance's node. With
     /// ClusterIP, route to the Services yourself, and set `addresses`.
@@ -30,6 +38,9 @@ pub struct ExternalAccess {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub load_balancer_source_ranges: Vec<String>,
+    /// `Local` preserves the addresses of the clients. Defaults to `Cluster`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<TrafficPolicy>,
     /// Class of the load balancers. To change it, delete the Services afterwards.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub load_balancer_class: Option<String>,

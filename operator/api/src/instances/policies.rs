@@ -1,7 +1,10 @@
 //! Settings of the disruption budgets and network policies.
 
+use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+
+use super::scheduling::strip_descriptions;
 
 /// Settings of the disruption budgets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -24,11 +27,24 @@ impl Default for Budgets {
 }
 
 /// Settings of the network policies.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct NetworkPolicy {
     /// Whether the operator creates the network policies.
     pub enabled: bool,
+    /// The peers that may connect, besides the operator and Tandem's pods in this namespace. Without this field,
+    /// everyone may, even in a namespace that denies ingress. An empty list leaves the choice to your own policies.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = strip_descriptions, length(max = 64))]
+    pub clients: Option<Vec<NetworkPolicyPeer>>,
+    /// The peers that may read the metrics, and reach the ports of sidecars. Defaults to `clients`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = strip_descriptions, length(max = 64))]
+    pub metrics_from: Option<Vec<NetworkPolicyPeer>>,
+    /// The peers that may reach the port for other clusters. Defaults to everyone; they need a certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(transform = strip_descriptions, length(max = 64))]
+    pub duplication_from: Option<Vec<NetworkPolicyPeer>>,
     /// Adds egress rules, for a namespace that denies egress. The pods can then reach only each other, DNS, the
     /// ports below, and what other policies allow.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -39,6 +55,9 @@ impl Default for NetworkPolicy {
     fn default() -> Self {
         Self {
             enabled: true,
+            clients: None,
+            metrics_from: None,
+            duplication_from: None,
             egress: None,
         }
     }

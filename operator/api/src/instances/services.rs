@@ -1,4 +1,4 @@
-//! Type, labels and annotations of the Services.
+//! Settings of the Services.
 
 #![expect(
     unreachable_pub,
@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use kube::KubeSchema;
+use kube::core::Rule;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -98,10 +99,18 @@ pub enum RwTargets {
 /// Settings of one Service.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = ranges_need_a_load_balancer(), validation = traffic_policy_needs_exposure())]
 pub struct Service {
     /// Service type.
     #[serde(default, rename = "type")]
     pub kind: ServiceType,
+    /// The networks from which a load balancer accepts clients, such as `192.0.2.0/24`. By default, it accepts all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub load_balancer_source_ranges: Vec<String>,
+    /// `Local` preserves the addresses of external clients. Defaults to `Cluster`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_traffic_policy: Option<TrafficPolicy>,
     /// Additional annotations, for example for a load balancer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
@@ -134,4 +143,38 @@ impl ServiceType {
             Self::LoadBalancer => "LoadBalancer",
         }
     }
+}
+
+/// The nodes that accept external traffic for a Service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[expect(
+    missing_docs,
+    reason = "a description of each would change the form of the schema"
+)]
+pub enum TrafficPolicy {
+    Cluster,
+    Local,
+}
+
+impl TrafficPolicy {
+    /// Returns the value of `externalTrafficPolicy` in a Service.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Cluster => "Cluster",
+            Self::Local => "Local",
+        }
+    }
+}
+
+pub(super) fn ranges_need_a_load_balancer() -> Rule {
+    Rule::new(
+        "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || \
+         self.type == 'LoadBalancer'",
+    )
+    .message("loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead")
+}
+
+pub(super) fn traffic_policy_needs_exposure() -> Rule {
+    Rule::new("!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'")
+        .message("externalTrafficPolicy needs type NodePort or LoadBalancer")
 }

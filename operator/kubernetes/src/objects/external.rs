@@ -13,6 +13,7 @@ use tandem_proto::Contact;
 
 use super::meta::meta_with;
 use super::service::port;
+use super::traffic::with_traffic;
 use crate::cache::slim;
 use crate::desired::Desired;
 use crate::names::{EXTERNAL_OFFSET, PORT_REDIS, PORT_RW, PORT_SENTINEL, pod_selector};
@@ -68,7 +69,11 @@ pub(super) fn services(desired: &Desired) -> Vec<Service> {
         }),
         ..Service::default()
     };
-    fleet.client_instances().map(service).collect()
+    fleet
+        .client_instances()
+        .map(service)
+        .map(|it| with_traffic(it, &[], access.external_traffic_policy))
+        .collect()
 }
 
 /// Whether the server of a pod accepts an external address.

@@ -5,16 +5,17 @@ use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
     NetworkPolicyPort, NetworkPolicySpec,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use tandem_api::labels::MANAGER;
 use tandem_plan::suffix::SUFFIX_DUPLICATION;
 
 use super::external;
 use super::meta::meta;
 use crate::desired::Desired;
 use crate::names::{
-    EXTERNAL_OFFSET, PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, PORT_SENTINEL,
-    backup_policy, backup_selector, cluster_selector, selector,
+    EXTERNAL_OFFSET, NAME, NAME_OF_TOOLS, OPERATOR, PORT_DUPLICATION, PORT_LINK, PORT_REDIS,
+    PORT_RW, PORT_SENTINEL, backup_policy, backup_selector, cluster_selector, selector,
 };
 
 /// Ports of DNS servers. Policies see the port of the pod, which is 5353 on `OpenShift`.
@@ -47,6 +48,85 @@ fn instances(desired: &Desired) -> LabelSelector {
     }
 }
 
+fn pods(selector: LabelSelector) -> NetworkPolicyPeer {
+    NetworkPolicyPeer {
+        pod_selector: Some(selector),
+        ..NetworkPolicyPeer::default()
+    }
+}
+
+/// Returns the peers that need the client ports whichever clients are named: the operator, and the instances and Jobs
+/// in the namespace. Those of other resources are included, because shards and a growth connect across resources.
+fn own_clients(desired: &Desired) -> [NetworkPolicyPeer; 2] {
+    let labelled = |key: &str, value: &str| LabelSelector {
+        match_labels: Some([(key.into(), value.into())].into()),
+        ..LabelSelector::default()
+    };
+    let operator = NetworkPolicyPeer {
+        namespace_selector: Some(labelled(
+            "kubernetes.io/metadata.name",
+            &desired.operator_namespace,
+        )),
+        ..pods(labelled(OPERATOR, "true"))
+    };
+    let managed = pods(LabelSelector {
+        match_expressions: Some(vec![LabelSelectorRequirement {
+            key: NAME.into(),
+            operator: "In".into(),
+            values: Some(vec![MANAGER.into(), NAME_OF_TOOLS.into()]),
+        }]),
+        ..LabelSelector::default()
+    });
+    [operator, managed]
+}
+
+/// Returns the rules for clients, links and metrics. A rule with an empty `from` admits everyone, so an empty list in
+/// the specification must never become one.
+fn ingress(desired: &Desired) -> Vec<NetworkPolicyIngressRule> {
+    let valid = &desired.valid;
+    let named = &valid.network_policy;
+    let sidecars = valid.extras.sidecars.iter();
+    let declared = sidecars.flat_map(|sidecar| sidecar.ports.iter().flatten());
+    let of_sidecars: Vec<_> = declared
+        .map(|port| NetworkPolicyPort {
+            port: Some(IntOrString::Int(port.container_port)),
+            protocol: port.protocol.clone().or(Some("TCP".into())),
+            ..NetworkPolicyPort::default()
+        })
+        .collect();
+    let mut open = ports(&["redis"]);
+    if named.metrics_from.is_none() {
+        open.extend(ports(&["metrics"]));
+    }
+    open.push(numbered(PORT_RW));
+    open.extend(external::target_ports(valid).map(numbered));
+    if valid.sentinel.is_some() {
+        open.push(numbered(PORT_SENTINEL));
+    }
+    open.extend_from_slice(&of_sidecars);
+    let mut clients = named.clients.clone();
+    if let Some(peers) = &mut clients {
+        peers.extend(own_clients(desired));
+    }
+    let mut rules = vec![
+        NetworkPolicyIngressRule {
+            ports: Some(open),
+            from: clients,
+        },
+        NetworkPolicyIngressRule {
+            ports: Some(ports(&["link"])),
+            from: Some(vec![pods(instances(desired))]),
+        },
+    ];
+    if let Some(peers) = named.metrics_from.clone().filter(|it| !it.is_empty()) {
+        rules.push(NetworkPolicyIngressRule {
+            ports: Some([ports(&["metrics"]), of_sidecars].concat()),
+            from: Some(peers),
+        });
+    }
+    rules
+}
+
 /// Returns rules that allow DNS, the `internal` ports of the instances, the client ports of other shards, and the
 /// `external` ports of any address.
 fn egress(desired: &Desired, internal: &[u16], external: &[u16]) -> Vec<NetworkPolicyEgressRule> {
@@ -55,10 +135,7 @@ fn egress(desired: &Desired, internal: &[u16], external: &[u16]) -> Vec<NetworkP
         protocol: Some("UDP".into()),
         ..numbered(port)
     });
-    let own = NetworkPolicyPeer {
-        pod_selector: Some(instances(desired)),
-        ..NetworkPolicyPeer::default()
-    };
+    let own = pods(instances(desired));
     let mut rules = vec![
         NetworkPolicyEgressRule {
             ports: Some(tcp(internal)),
@@ -106,7 +183,6 @@ pub(super) fn for_backups(desired: &Desired) -> Option<NetworkPolicy> {
 
 /// Returns the policy of the instances.
 pub(super) fn policy(desired: &Desired) -> NetworkPolicy {
-    let own = instances(desired);
     let allowed = desired.valid.network_policy.egress.as_ref();
     let mut internal = vec![PORT_REDIS, PORT_RW, PORT_LINK];
     // An instance forwards external clients to the master's port for them.
@@ -123,52 +199,27 @@ pub(super) fn policy(desired: &Desired) -> NetworkPolicy {
     }
     let mut types = vec!["Ingress".to_string()];
     types.extend(allowed.map(|_| "Egress".into()));
-    let sidecars = desired.valid.extras.sidecars.iter();
-    let declared = sidecars.flat_map(|sidecar| sidecar.ports.iter().flatten());
-    let mut open = ports(&["redis", "metrics"]);
-    open.push(numbered(PORT_RW));
-    open.extend(external::target_ports(&desired.valid).map(numbered));
-    open.extend(
-        desired
-            .valid
-            .sentinel
-            .as_ref()
-            .map(|_| numbered(PORT_SENTINEL)),
-    );
-    open.extend(declared.map(|port| NetworkPolicyPort {
-        port: Some(IntOrString::Int(port.container_port)),
-        protocol: port.protocol.clone().or(Some("TCP".into())),
-        ..NetworkPolicyPort::default()
-    }));
     NetworkPolicy {
         metadata: meta(desired, desired.valid.name.as_str()),
         spec: Some(NetworkPolicySpec {
-            pod_selector: Some(own.clone()),
+            pod_selector: Some(instances(desired)),
             policy_types: Some(types),
-            ingress: Some(vec![
-                NetworkPolicyIngressRule {
-                    ports: Some(open),
-                    ..NetworkPolicyIngressRule::default()
-                },
-                NetworkPolicyIngressRule {
-                    ports: Some(ports(&["link"])),
-                    from: Some(vec![NetworkPolicyPeer {
-                        pod_selector: Some(own),
-                        ..NetworkPolicyPeer::default()
-                    }]),
-                },
-            ]),
+            ingress: Some(ingress(desired)),
             egress: allowed.map(|allowed| egress(desired, &internal, &allowed.duplication_ports)),
         }),
     }
 }
 
-/// Returns the policy that opens the port for other clusters. Their addresses are not known; mutual
-/// TLS authenticates them.
+/// Returns the policy that opens the port for other clusters. Mutual TLS authenticates them.
 pub(super) fn for_remotes(desired: &Desired) -> NetworkPolicy {
+    let mut from = desired.valid.network_policy.duplication_from.clone();
+    if let Some(peers) = &mut from {
+        // The replicas of a quorum forward other clusters to their primary.
+        peers.push(pods(instances(desired)));
+    }
     let rule = NetworkPolicyIngressRule {
         ports: Some(vec![numbered(PORT_DUPLICATION)]),
-        from: None,
+        from,
     };
     NetworkPolicy {
         metadata: meta(

@@ -6,6 +6,7 @@ use tandem_api::instances::{Metadata, RwTargets};
 use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
 
 use super::meta::{meta, meta_with};
+use super::traffic::with_traffic;
 use crate::desired::Desired;
 use crate::names::{
     PORT_DUPLICATION, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_SENTINEL, READER, pod_selector,
@@ -54,7 +55,7 @@ pub(super) fn pointed(desired: &Desired, suffix: &str) -> Service {
     };
     // A voter that is starting would refuse its share of the connections.
     let selects_voters = suffix == SUFFIX_RW && desired.valid.rw_targets == RwTargets::Voters;
-    Service {
+    let service = Service {
         metadata,
         spec: Some(ServiceSpec {
             selector: Some(selected),
@@ -69,7 +70,9 @@ pub(super) fn pointed(desired: &Desired, suffix: &str) -> Service {
             ..ServiceSpec::default()
         }),
         ..Service::default()
-    }
+    };
+    let ranges = &offered.load_balancer_source_ranges;
+    with_traffic(service, ranges, offered.external_traffic_policy)
 }
 
 /// Builds the headless Service, which gives each pod a DNS name.

@@ -1,0 +1,42 @@
+//! Warns of a valid specification that leaves a resource more open than its author may expect.
+
+use std::sync::Arc;
+
+use tandem_api::instances::ServiceType;
+use tandem_operator_core::view::Announcer;
+use tandem_plan::events::{Event, Reason};
+use tandem_plan::fleet::Fleet;
+use tokio::sync::watch;
+
+/// Announces the warnings of each generation. `observed` is the one that the last operator has seen.
+pub(super) async fn announce(
+    mut specification: watch::Receiver<Arc<Fleet>>,
+    announcer: Announcer,
+    mut observed: i64,
+) {
+    let warn = |message: &str| announcer.event(&Event::new(Reason::ClientsUnrestricted, message));
+    loop {
+        let fleet = Arc::clone(&specification.borrow_and_update());
+        let policy = &fleet.network_policy;
+        if fleet.generation != observed && policy.enabled && policy.clients.is_none() {
+            warn(
+                "The NetworkPolicy admits clients from everywhere, even if the namespace denies ingress. Name them in \
+                 spec.networkPolicy.clients.",
+            );
+        }
+        // The definition refuses this, but a stored resource can predate that rule.
+        if let Some(access) = &fleet.external_access
+            && access.kind != ServiceType::LoadBalancer
+            && !access.load_balancer_source_ranges.is_empty()
+        {
+            warn(
+                "spec.externalAccess.loadBalancerSourceRanges has no effect without a load balancer. Use \
+                 spec.networkPolicy.clients instead.",
+            );
+        }
+        observed = fleet.generation;
+        if specification.changed().await.is_err() {
+            return;
+        }
+    }
+}
