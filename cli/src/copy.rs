@@ -11,6 +11,7 @@
 //! messages      its subscriptions
 //! checks        what the two servers must be like
 //! succession    what the servers record about a hand-over
+//! settings      copies the settings and scripts of a hand-over
 //! hand_over     moves the clients of a single master to a cluster
 //! run           scan ─▶ follow ─▶ verify
 //! ```
@@ -22,6 +23,7 @@ mod journal;
 mod messages;
 mod progress;
 pub(crate) mod run;
+mod settings;
 mod state;
 mod succession;
 mod transfer;

@@ -1,16 +1,18 @@
 //! `tandem copy --hand-over`: fills a `ShardedCluster` from a single master, which then redirects its clients there.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use tandem_operator_core::view;
-use tandem_proto::Wording;
 use tandem_proto::admin::HandOverCommand;
 use tandem_proto::value::Value;
+use tandem_proto::{Address, Wording};
 use tokio::time::{Instant, sleep};
 
 use super::checks::MARK;
 use super::run::Copier;
+use super::settings::{copy_scripts, copy_settings};
 use super::succession::{call, cluster_of, ensure_one_database, successor};
 use crate::exchange::{Bytes, errors, word, words};
 use crate::keyspace::remote::Remote;
@@ -72,12 +74,19 @@ async fn define(target: &mut Remote, (functions, users): &(Bytes, Vec<Bytes>)) -
 
 impl Copier {
     /// Compares all keys once, and then tries to move the clients within a pause of their writes.
-    pub(super) async fn hand_over(&mut self) -> Result<()> {
+    pub(super) async fn hand_over(
+        &mut self,
+        redirect_to: Option<&Address>,
+        kept_settings: &[String],
+    ) -> Result<()> {
         self.state.is_stale = true;
+        let mut scripts = BTreeSet::new();
         for _ in 0..ATTEMPTS_MAX {
             let defined = definitions(&mut self.source).await?;
             define(&mut self.target, &defined).await?;
             self.catch_up().await?;
+            copy_settings(&mut self.source, &mut self.target, kept_settings).await?;
+            copy_scripts(&mut self.source, &mut self.target, &mut scripts).await?;
             self.ensure_whole().await?;
             let begun = Instant::now();
             while begun.elapsed() < CALM_TIMEOUT {
@@ -87,12 +96,14 @@ impl Copier {
                 }
             }
             let paused = Instant::now();
-            match self.switch(&defined).await? {
+            match self.switch(&defined, redirect_to).await? {
                 Ok(()) => {
                     let time = paused.elapsed().as_millis();
                     view::put(&format!(
                         "handed over: writes paused for {time} ms, and clients are redirected now\n"
                     ));
+                    // Clients can load scripts until they are redirected, even during the pause.
+                    copy_scripts(&mut self.source, &mut self.target, &mut scripts).await?;
                     return self.target.ask(&[b"DEL", MARK]).await.map(drop);
                 }
                 Err(reason) => view::put(&format!("not handed over yet: {reason}\n")),
@@ -105,8 +116,14 @@ impl Copier {
     }
 
     /// Makes one attempt. The inner error is the reason why it came to nothing.
-    async fn switch(&mut self, defined: &(Bytes, Vec<Bytes>)) -> Result<Result<(), String>> {
-        let (begun, (id, address)) = (Instant::now(), cluster_of(&self.target)?);
+    async fn switch(
+        &mut self,
+        defined: &(Bytes, Vec<Bytes>),
+        redirect_to: Option<&Address>,
+    ) -> Result<Result<(), String>> {
+        let begun = Instant::now();
+        let (id, first) = cluster_of(&self.target)?;
+        let address = redirect_to.cloned().unwrap_or(first);
         match call(&mut self.source, HandOverCommand::Pause).await? {
             Value::Error(text) => return Ok(Err(text)),
             name => self.awaited = Some(word(name)?),

@@ -16,9 +16,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_config::deployment::{KEPT_SETTINGS_VARIABLE, PASSWORD_VARIABLE, REDIRECT_VARIABLE};
 use tandem_operator_core::tools::compare::{EXIT_DIFFERENT, SHOWN_MAX};
 use tandem_operator_core::view;
+use tandem_proto::Address;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::changes::Feed;
@@ -63,6 +64,14 @@ pub(crate) struct CopyOptions {
     /// clients
     #[arg(long, conflicts_with_all = ["no_follow", "assume_notifications", "state"])]
     hand_over: bool,
+    /// Address of a shard to which the clients are redirected, if they cannot reach those in the map
+    #[arg(long, env = REDIRECT_VARIABLE, value_name = "HOST:PORT", requires = "hand_over")]
+    #[arg(value_parser = succession::parse_address)]
+    redirect_to: Option<Address>,
+    /// Settings that the cluster keeps even if they have their defaults, separated by commas
+    #[arg(long, env = KEPT_SETTINGS_VARIABLE, value_name = "KEYS", requires = "hand_over")]
+    #[arg(value_delimiter = ',')]
+    keep_settings: Vec<String>,
     /// Resume even if that deletes most keys of the target, because the source no longer has them
     #[arg(long)]
     allow_deletions: bool,
@@ -126,6 +135,8 @@ impl Pass {
 /// Runs `tandem copy`.
 pub(crate) async fn run(options: CopyOptions) -> Result<ExitCode> {
     let hands_over = options.hand_over;
+    let redirect_to = options.redirect_to.clone();
+    let kept_settings = options.keep_settings.clone();
     let Some(mut copier) = Copier::open(options).await? else {
         view::put("the cluster has taken over already\n");
         return Ok(view::exit_code());
@@ -133,7 +144,7 @@ pub(crate) async fn run(options: CopyOptions) -> Result<ExitCode> {
     if hands_over {
         let handed = async {
             copier.scan().await?;
-            copier.hand_over().await
+            copier.hand_over(redirect_to.as_ref(), &kept_settings).await
         };
         handed
             .await

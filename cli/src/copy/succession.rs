@@ -2,10 +2,10 @@
 //! [mark](MARK) while it may be overwritten. So a source that has forgotten the hand-over cannot undo later writes.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, HandOverCommand};
 use tandem_proto::shards::Successor;
 use tandem_proto::value::Value;
+use tandem_proto::{Address, parse_host};
 
 use super::checks::{MARK, ensure_empty, ensure_related, other_databases};
 use crate::exchange::word;
@@ -16,6 +16,15 @@ pub(super) async fn call(source: &mut Remote, command: HandOverCommand) -> Resul
     source
         .call(&AdminCommand::HandOver(command).to_args())
         .await
+}
+
+/// Parses the value of `--redirect-to`.
+pub(super) fn parse_address(text: &str) -> Result<Address> {
+    let (host, port) = text.rsplit_once(':').context("the port is missing")?;
+    Ok(Address {
+        host: parse_host(host).context("the host is invalid")?.into(),
+        port: port.parse().context("the port is invalid")?,
+    })
 }
 
 /// Returns the id of the target, and an address that outlasts its failovers and moves.

@@ -35,3 +35,8 @@ pub fn password() -> Option<String> {
     let value = std::env::var(PASSWORD_VARIABLE).ok()?;
     Some(password_in(&value).to_string())
 }
+
+/// Environment variable for `tandem copy --redirect-to`.
+pub const REDIRECT_VARIABLE: &str = "TANDEM_REDIRECT_TO";
+/// Environment variable for `tandem copy --keep-settings`.
+pub const KEPT_SETTINGS_VARIABLE: &str = "TANDEM_KEEP_SETTINGS";

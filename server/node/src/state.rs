@@ -18,7 +18,7 @@ pub(crate) mod read_slots;
 pub mod scripts;
 pub mod server;
 pub mod session;
-pub(crate) mod sharing;
+pub mod sharing;
 pub(crate) mod swap;
 mod tuning;
 pub mod turn;

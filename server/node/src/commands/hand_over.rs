@@ -35,15 +35,14 @@ pub(super) fn run(server: &Arc<Server>, client: u64, command: HandOverCommand) -
         let answer =
             block_in_place(|| answer(&server, &format!("tandem:hand-over:{client}:"), command));
         encoded(Protocol::Resp2, |reply| match answer {
-            Ok(Some(text)) => reply.bulk(text.as_bytes()),
-            Ok(None) => reply.ok(),
+            Ok(value) => write(&value, reply),
             Err(error) => reply.error_display(format_args!("ERR {error:#}")),
         })
     }))
 }
 
 /// `prefix` begins the names of this client's pauses. Blocks.
-fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Result<Option<String>> {
+fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Result<Value> {
     let _step = server.instance.succession.step.lock();
     let (instance, successor) = (&server.instance, server.instance.succession.successor());
     ensure!(
@@ -57,7 +56,11 @@ fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Resul
         "only a single master without duplications and imports can hand over its keys"
     );
     match command {
-        HandOverCommand::Status => return Ok(Some(serde_json::to_string(&successor)?)),
+        HandOverCommand::Status => return Ok(Value::Bulk(serde_json::to_vec(&successor)?)),
+        HandOverCommand::Scripts => {
+            let bodies = server.scripts.loaded().into_iter();
+            return Ok(Value::Array(bodies.map(Value::Bulk).collect()));
+        }
         HandOverCommand::Undo => store(server, None)?,
         _ if instance.succession.is_complete() => anyhow::bail!("a cluster has taken over already"),
         HandOverCommand::Begin(cluster) => {
@@ -72,7 +75,8 @@ fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Resul
             )?;
         }
         HandOverCommand::Pause => {
-            return pause(server, format!("{prefix}{}", random_hex(16))).map(Some);
+            let name = pause(server, format!("{prefix}{}", random_hex(16)))?;
+            return Ok(Value::Bulk(name.into_bytes()));
         }
         HandOverCommand::To(address) => {
             let pause = server
@@ -87,7 +91,7 @@ fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Resul
             tracing::info!(cluster = successor.cluster, "a cluster has taken over");
         }
     }
-    Ok(None)
+    Ok(Value::Simple("OK".into()))
 }
 
 fn pause(server: &Arc<Server>, name: String) -> Result<String> {
@@ -184,7 +188,7 @@ pub(super) fn relay(server: &Arc<Server>, args: &[&[u8]], protocol: Protocol) ->
     })))
 }
 
-/// Writes a value of the kinds that `CLUSTER` returns.
+/// Writes a value of the kinds that `CLUSTER` and `HANDOVER` return.
 fn write(value: &Value, reply: &mut Reply<'_>) {
     match value {
         Value::Integer(number) => reply.integer(*number),

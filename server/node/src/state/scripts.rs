@@ -111,6 +111,15 @@ impl Scripts {
         added
     }
 
+    /// Returns the bodies of the scripts that `SCRIPT LOAD` has added.
+    pub(crate) fn loaded(&self) -> Vec<Vec<u8>> {
+        let known = self.known.read();
+        let loaded = known
+            .values()
+            .filter(|it| it.is_loaded.load(Ordering::Relaxed));
+        loaded.map(|it| it.script.body.clone()).collect()
+    }
+
     /// Removes one script.
     pub(crate) fn remove(&self, digest: &[u8]) {
         if let Ok(digest) = Digest::try_from(digest) {

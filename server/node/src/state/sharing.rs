@@ -1,4 +1,4 @@
-//! The changes of definitions that commands have made, on their way to the [other shards](crate::moves::sharing).
+//! The changes of definitions that commands have made, on their way to the other shards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 const REPEAT_PERIOD: Duration = Duration::from_secs(10);
 
 /// The live keys that describe behaviour, and not one instance or its machine.
-pub(crate) const SHARED_SETTINGS: [&str; 26] = [
+pub const SHARED_SETTINGS: [&str; 26] = [
     "acl-pubsub-default",
     "acllog-max-len",
     "appendfsync",

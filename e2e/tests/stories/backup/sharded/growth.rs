@@ -84,6 +84,38 @@ fn a_single_master_grows_into_three_shards_under_load() -> Result<()> {
 }
 
 #[test]
+fn a_hand_over_brings_scripts_and_the_settings_that_the_cluster_has_not_chosen() -> Result<()> {
+    let _story = Story::begin();
+    let old = Server::start(&[])?;
+    let cluster = Cluster::start(&["11", "12"], PARTITIONS)?;
+    let from = old.instance();
+    let digest: String = from.ask(&["SCRIPT", "LOAD", "return 7"])?;
+    ask::<()>(
+        from,
+        "CONFIG SET appendfsync always slowlog-max-len 5 lua-time-limit 9000",
+    )?;
+    for server in &cluster.servers {
+        ask::<()>(server.instance(), "CONFIG SET slowlog-max-len 6")?;
+    }
+    let second = cluster.at(1).address();
+    let options = format!("--hand-over --keep-settings lua-time-limit --redirect-to {second}");
+    succeeds(cluster.at(0), &format!("copy {} {options}", from.address()))?;
+    from.refuses(&["GET", "k"], &format!(":{}", cluster.at(1).port))?;
+    for server in &cluster.servers {
+        let at = server.instance();
+        ensure!(at.ask::<u64>(&["EVALSHA", &digest, "0"])? == 7);
+        for pair in [
+            ["appendfsync", "always"],
+            ["slowlog-max-len", "6"],
+            ["busy-reply-threshold", "5000"],
+        ] {
+            ensure!(at.ask::<Vec<String>>(&["CONFIG", "GET", pair[0]])? == pair);
+        }
+    }
+    Ok(())
+}
+
+#[test]
 fn a_hand_over_needs_an_unbroken_pause_and_one_database() -> Result<()> {
     let _story = Story::begin();
     let (old, cluster) = (Server::start(&[])?, Cluster::start(&["11"], PARTITIONS)?);
