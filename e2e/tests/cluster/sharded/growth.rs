@@ -2,6 +2,7 @@
 
 use anyhow::ensure;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
+use k8s_openapi::api::events::v1::Event;
 use kube::ResourceExt as _;
 use serde_json::json;
 use tandem_api::condition::rfc3339;
@@ -15,20 +16,74 @@ use super::{
 };
 use crate::backup::{create_claim, wait_until_only_backups_are_left};
 
+/// Creates the `SingleMaster` named `old`, and returns its password.
+fn create_source(stage: &Stage, spec: &serde_json::Value) -> &'static str {
+    let single = json!({
+        "apiVersion": "tandem.dev/v1alpha1", "kind": "SingleMaster", "metadata": {"name": "old"}, "spec": spec,
+    });
+    stage.apply(&single.to_string()).unwrap();
+    let secret: Secret = wait_until("a password", HEAL_LIMIT, || stage.get("old-auth")).unwrap();
+    let bytes = secret.data.unwrap()["password"].0.clone();
+    String::from_utf8(bytes).unwrap().leak()
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn external_clients_are_sent_to_an_external_address_until_the_growth_is_undone() {
+    let stage = Stage::begin("growth-undone").unwrap();
+    let _operator = Operator::install(&stage).unwrap();
+    let mut spec = template(0);
+    spec["services"]["rw"] = json!({"type": "NodePort", "externalTrafficPolicy": "Local"});
+    let password = create_source(&stage, &spec);
+    let mut shard = template(0);
+    shard["externalAccess"] = json!({"type": "NodePort"});
+    let spec = json!({"shards": 1, "partitions": 2, "growFrom": "old", "template": {"singleMaster": shard}});
+    apply(&stage, &spec).unwrap();
+    wait_until_balanced(&stage).unwrap();
+
+    let old = service(&stage, "old-rw")
+        .unwrap()
+        .with_password(Some(password));
+    let status = stage.get::<SingleMaster>("sc-0").unwrap().status.unwrap();
+    let host = &status.members[0].external_address.as_ref().unwrap().host;
+    old.refuses(&["GET", "k"], host).unwrap();
+    let nodes: String = old.ask(&["CLUSTER", "NODES"]).unwrap();
+    assert!(nodes.contains(host), "{nodes}");
+
+    old.ask::<()>(&["TANDEM", "HANDOVER", "UNDO"]).unwrap();
+    wait_until("the status shows the undo", HEAL_LIMIT, || {
+        let status = stage.get::<ShardedCluster>("sc")?.status.unwrap();
+        let grown = status.conditions.iter().find(|it| it.kind == "Grown");
+        ensure!(grown.is_some_and(|it| it.reason == "Undone"), "{grown:?}");
+        ensure!(stage.get::<Service>("old-rw")?.owner_references().len() == 1);
+        Ok(())
+    })
+    .unwrap();
+    delete(&stage);
+    old.ask::<()>(&["SET", "k", "v"]).unwrap();
+    let events = stage.list::<Event>("").unwrap();
+    assert!(
+        events
+            .iter()
+            .any(|it| it.reason.as_deref() == Some("ClientsUnrestricted"))
+    );
+}
+
 #[test]
 #[ignore = "needs a cluster"]
 fn a_single_master_grows_into_three_shards_and_its_address_outlasts_it() {
     let stage = Stage::begin("growth").unwrap();
     let _operator = Operator::install(&stage).unwrap();
-    let (kind, metadata) = ("SingleMaster", json!({"name": "old"}));
-    let single = json!({"apiVersion": "tandem.dev/v1alpha1", "kind": kind, "metadata": metadata, "spec": template(2)});
-    stage.apply(&single.to_string()).unwrap();
-    let secret: Secret = wait_until("a password", HEAL_LIMIT, || stage.get("old-auth")).unwrap();
+    let mut spec = template(2);
+    spec["config"]["cluster-emulation"] = "old-rw 6379".into();
+    spec["config"]["hz"] = "11".into();
+    spec["networkPolicy"] = json!({"clients": [{"podSelector": {}}]});
+    spec["services"]["rw"] =
+        json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ["192.0.2.0/24"]});
+    let old_password = create_source(&stage, &spec);
     let client = Client {
         stage: &stage,
-        password: String::from_utf8(secret.data.unwrap()["password"].0.clone())
-            .unwrap()
-            .leak(),
+        password: old_password,
         seed: "old-rw",
         tunnels: None,
     };
@@ -55,14 +110,24 @@ fn a_single_master_grows_into_three_shards_and_its_address_outlasts_it() {
     stage.says(format_args!("{count} writes; {log}"));
     assert_eq!(password(&stage).unwrap(), client.password);
 
+    let balancer: Service = stage.get("old-rw").unwrap();
+    let connection: Secret = stage.get("old-connection").unwrap();
     stage.delete::<SingleMaster>("old", None).unwrap();
     wait_until("the cluster has the Service", HEAL_LIMIT, || {
         let found: Service = stage.get("old-rw")?;
         ensure!(found.owner_references()[0].name == "sc");
+        ensure!(found.uid() == balancer.uid());
+        ensure!(json!(found)["spec"]["loadBalancerSourceRanges"][0] == "192.0.2.0/24");
+        let found: Secret = stage.get("old-connection")?;
+        ensure!(found.labels()["tandem.dev/resource"] == "sc");
+        ensure!(found.data == connection.data);
         Ok(())
     })
     .unwrap();
     client.check_all("after");
+    let shard: SingleMaster = stage.get("sc-2").unwrap();
+    assert_eq!(shard.spec.config["hz"], "11");
+    assert!(shard.spec.network_policy.clients.is_some());
     for number in 0..count {
         client.expect(&["GET", &format!("number-{number}")], &number.to_string());
     }

@@ -29,7 +29,7 @@ use super::metrics::ClusterState;
 use super::publish::{PROGRESS_PAUSE, patch, without_numbers};
 use crate::cache::store::Key;
 use crate::objects::shards::Cluster;
-use crate::runtime::growth;
+use crate::runtime::growth::{self, Growth, Stage};
 use crate::runtime::shards::{KubernetesShards, Report};
 use crate::watch::decoded::Decoded;
 use crate::watch::shards::Shards;
@@ -97,10 +97,7 @@ impl Running {
         let written = object.and_then(|it| it.status.clone()).unwrap_or_default();
         let (report, reports) = watch::channel(Report {
             status: written.clone(),
-            has_grown: written
-                .conditions
-                .iter()
-                .any(|it| it.reason == growth::COMPLETE),
+            growth: Growth::recorded(&written.conditions),
             ..Report::default()
         });
         let mut tasks = JoinSet::new();
@@ -126,16 +123,12 @@ impl Running {
         self.report.send_modify(|report| {
             (report.generation, report.invalid) = (generation, cluster.as_ref().err().cloned());
             // The first status must not be Ready without the keys.
-            let source = cluster
-                .as_ref()
-                .ok()
-                .and_then(|it| it.wanted.grow_from.as_deref());
-            let first = if report.has_grown {
-                growth::handed_over
-            } else {
-                growth::waiting
-            };
-            report.growth = report.growth.take().or(source.map(first));
+            if let Ok(cluster) = &cluster
+                && let Some(source) = &cluster.wanted.grow_from
+                && report.growth.is_none()
+            {
+                report.growth = Some(Growth::at(Stage::Waiting, cluster, source));
+            }
         });
         let Ok(cluster) = cluster else {
             return;
@@ -229,7 +222,7 @@ fn compose(report: &Report, previous: &[Condition]) -> ShardedClusterStatus {
     let mut state = |kind: &str, reason: &str, message: &str| {
         let condition = Condition {
             kind: kind.into(),
-            status: ConditionStatus::of(reason == growth::COMPLETE),
+            status: ConditionStatus::of(reason == Stage::HandedOver.reason()),
             reason: reason.into(),
             message: message.chars().take(MESSAGE_MAX).collect(),
             observed_generation: report.generation,
@@ -238,9 +231,11 @@ fn compose(report: &Report, previous: &[Condition]) -> ShardedClusterStatus {
         status.conditions.retain(|old| old.kind != kind);
         status.conditions.push(condition.keep_transition(previous));
     };
-    if let Some((reason, message)) = &report.growth {
-        state(growth::CONDITION, reason, message);
-        if is_ready && *reason != growth::COMPLETE {
+    if let Some(Growth { stage, message }) = &report.growth {
+        state(growth::CONDITION, stage.reason(), message);
+        if is_ready && *stage == Stage::Undone {
+            state("Ready", stage.reason(), message);
+        } else if is_ready && *stage != Stage::HandedOver {
             state("Ready", "Growing", message);
         }
     }

@@ -1,6 +1,7 @@
 //! The objects of a `ShardedCluster`: its shards, its map, and the Service for the first connection of a client.
 
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceSpec};
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::Resource as _;
 use serde_json::{Value, json};
 use tandem_api::instances::RestoreFrom;
@@ -10,15 +11,15 @@ use tandem_api::{
 use tandem_plan::Kind;
 use tandem_plan::sharding::{ShardSpec, Sharding};
 use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
-use tandem_proto::Address;
 use tandem_proto::shards::{Map, Shard};
+use tandem_proto::{Address, Side};
 
 use super::children::{Child, child};
 use super::meta::meta;
 use super::service::port;
 use crate::desired::Desired;
 use crate::error::Error;
-use crate::names::{self, PORT_REDIS, READER};
+use crate::names::{self, EXTERNAL_OFFSET, PORT_REDIS, READER};
 
 /// Key of the map in its `ConfigMap`.
 pub(crate) const MAP_KEY: &str = "map.json";
@@ -127,14 +128,19 @@ impl Cluster {
     }
 
     /// Builds a Service that leads to any shard. It selects the pods of `-ro`, which has none during a restore.
-    pub(crate) fn seed(&self, name: &str) -> Option<Child> {
+    pub(crate) fn seed(&self, name: &str, side: Side) -> Option<Child> {
+        let mut port = port("redis", PORT_REDIS);
+        if side == Side::External && self.shared.valid.external_access.is_some() {
+            port.target_port = Some(IntOrString::Int((PORT_REDIS + EXTERNAL_OFFSET).into()));
+        }
         let mut selector = names::cluster_selector(&self.wanted.name);
         selector.insert(READER.into(), "true".into());
         child(&Service {
             metadata: meta(&self.shared, name),
             spec: Some(ServiceSpec {
                 selector: Some(selector),
-                ports: Some(vec![port("redis", PORT_REDIS)]),
+                ports: Some(vec![port]),
+                publish_not_ready_addresses: Some(false),
                 ..ServiceSpec::default()
             }),
             ..Service::default()

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::ConfigMap;
@@ -22,18 +23,19 @@ use tandem_operator_core::sharding::{ShardRuntime, ShardView};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::Address;
 use tandem_plan::sharding::{self, Sharding};
-use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
 use tandem_proto::shards::Map;
 use tokio::sync::watch;
 
 use super::certificate::Certificate;
-use super::growth::{self, Growth};
+use super::entrances::Entrances;
+use super::growth::{Growth, Round, Stage, read_source};
 use super::owned::Owned;
 use super::password::random;
 use super::secret::{self, Replacement, SecretValue};
 use crate::cache::store::Key;
 use crate::error::Error;
 use crate::names::{self, FIELD_OWNER, PORT_REDIS, create_params};
+use crate::objects::inheritance::Inheritance;
 use crate::objects::pod::hash;
 use crate::objects::shards::{Cluster, MAP_KEY};
 use crate::ownership;
@@ -41,6 +43,9 @@ use crate::watch::shards::{ShardObject, Shards, Status};
 use crate::watch::world::World;
 use crate::write::failures::{Part, Target};
 use crate::write::writer::Writes;
+
+/// Minimum interval between the rounds of a growth, each of which makes several requests.
+const GROWTH_INTERVAL: Duration = Duration::from_millis(1500);
 
 /// The parts of the status of a cluster.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -55,8 +60,6 @@ pub(crate) struct Report {
     pub(crate) failures: BTreeMap<&'static str, String>,
     /// The state of `spec.growFrom`.
     pub(crate) growth: Option<Growth>,
-    /// Whether an earlier status has said that this is complete.
-    pub(crate) has_grown: bool,
 }
 
 /// The credentials that all shards share.
@@ -78,6 +81,8 @@ pub(crate) struct KubernetesShards {
     report: watch::Sender<Report>,
     announcer: Announcer,
     writes: Writes,
+    entrances: Entrances,
+    growth_due: Mutex<Instant>,
     credentials: tokio::sync::Mutex<Credentials>,
     applied: Mutex<BTreeMap<u32, Applied>>,
 }
@@ -98,6 +103,8 @@ impl KubernetesShards {
     ) -> Self {
         Self {
             writes: Writes::new(Arc::clone(&world)),
+            entrances: Entrances::new(Arc::clone(&world)),
+            growth_due: Mutex::new(Instant::now()),
             world,
             shards,
             cluster,
@@ -273,6 +280,7 @@ impl KubernetesShards {
         cluster: &Cluster,
         number: u32,
         cached: Option<Arc<ShardObject>>,
+        inheritance: Option<&Inheritance>,
     ) -> Result<(), Error> {
         let applied = |live: &ShardObject| {
             let object = cluster.shard(number, live.spec.restore_from.as_ref());
@@ -290,7 +298,7 @@ impl KubernetesShards {
         );
         let _permit = self.world.background_writes.acquire().await.ok();
         let live = api.get_opt(&name).await.map_err(Error::api("get", &name))?;
-        let object = if let Some(live) = live {
+        let mut object = if let Some(live) = live {
             ownership::check(kind, &live.metadata, desired)?;
             let mut object = cluster.shard(number, live.spec.restore_from.as_ref());
             object["metadata"]["uid"] = json!(live.uid());
@@ -302,6 +310,9 @@ impl KubernetesShards {
             object["metadata"]["resourceVersion"] = "1".into();
             object
         };
+        if let Some(inheritance) = inheritance {
+            inheritance.apply(&mut object);
+        }
         self.writes.check_resource(desired).await?;
         let written = api
             .patch(&name, &parameters().force(), &Patch::Apply(&object))
@@ -313,58 +324,89 @@ impl KubernetesShards {
 
     fn has_grown(&self) -> bool {
         let report = self.report.borrow();
-        report.has_grown
-            || report
-                .growth
-                .as_ref()
-                .is_some_and(|it| it.0 == growth::COMPLETE)
+        report
+            .growth
+            .as_ref()
+            .is_some_and(|it| it.stage.is_copied())
     }
 
-    /// Advances `spec.growFrom`. Once the `SingleMaster` has handed over and is deleted, its Services become seeds.
-    async fn keep_growth(&self, cluster: &Cluster) -> Result<(), Error> {
-        let Some(source) = &cluster.wanted.grow_from else {
+    /// Returns the inheritance that the shards have recorded, or that the first ones get.
+    async fn inheritance(
+        &self,
+        cluster: &Cluster,
+        own: &BTreeMap<u32, Arc<ShardObject>>,
+    ) -> Result<Option<Inheritance>, Error> {
+        match &cluster.wanted.grow_from {
+            Some(name) if own.is_empty() => {
+                let source = read_source(&self.world, cluster, name).await?;
+                Ok(source.map(|it| Inheritance::of(name, &it.spec)))
+            }
+            _ => Ok(own
+                .values()
+                .find_map(|it| Inheritance::recorded(&it.metadata))),
+        }
+    }
+
+    /// Advances `spec.growFrom`, and keeps the objects that the cluster has taken over.
+    async fn keep_growth(
+        &self,
+        cluster: &Cluster,
+        inheritance: Option<&Inheritance>,
+    ) -> Result<(), Error> {
+        let stated = cluster.wanted.grow_from.as_ref();
+        if stated.is_none() {
             self.report
                 .send_if_modified(|report| report.growth.take().is_some());
+        }
+        let Some(source) = stated.or(inheritance.map(|it| &it.source)) else {
             return Ok(());
         };
-        let state = if self.has_grown() {
-            growth::handed_over(source)
-        } else {
-            let conditions = self.report.borrow().status.conditions.clone();
-            let are_ready = conditions
-                .iter()
-                .any(|it| it.kind == "Ready" && it.status == ConditionStatus::True);
-            growth::keep(&self.world, cluster, source, are_ready).await?
+        let report = self.report.borrow().clone();
+        let mut conditions = report.status.conditions.iter();
+        let access = self.credentials.lock().await.access.clone();
+        let round = Round {
+            world: &self.world,
+            entrances: &self.entrances,
+            cluster,
+            source,
+            are_shards_ready: conditions
+                .any(|it| it.kind == "Ready" && it.status == ConditionStatus::True),
+            cluster_id: self
+                .stored(cluster)
+                .and_then(|it| Some(parse(&it).ok()?.id)),
+            external: external_address(&self.own(cluster).await),
+            access,
         };
+        if stated.is_none() {
+            return Box::pin(round.keep_entrances()).await;
+        }
+        let mut state = report
+            .growth
+            .unwrap_or_else(|| Growth::at(Stage::Waiting, cluster, source));
+        let before = state.stage;
+        let outcome = Box::pin(round.advance(&mut state)).await;
+        if state.stage != before {
+            tracing::info!(resource = %cluster.shared.key, stage = ?state.stage, "growth changed");
+        }
         self.report
             .send_if_modified(|report| report.growth.replace(state.clone()) != Some(state));
-        let old = Key::new(cluster.shared.key.namespace.clone(), source.clone());
-        for name in [SUFFIX_RW, SUFFIX_RO].map(|suffix| format!("{source}-{suffix}")) {
-            if self.has_grown() && self.world.child("Service", &old, &name).is_none() {
-                self.keep_seed(cluster, &name).await?;
-            }
-        }
-        Ok(())
+        outcome
     }
+}
 
-    async fn keep_seed(&self, cluster: &Cluster, name: &str) -> Result<(), Error> {
-        let Some(seed) = cluster.seed(name) else {
-            return Ok(());
-        };
-        let desired = &cluster.shared;
-        let target = Target::new(seed.kind, seed.name(), Part::Whole);
-        let Some(live) = self.cached(cluster, seed.kind, seed.name()) else {
-            return self.writes.create(desired, &target, seed.value).await;
-        };
-        match seed.difference(&live, &desired.owner) {
-            Some(change) => {
-                self.writes
-                    .merge(desired, &target, &live.metadata, change)
-                    .await
-            }
-            None => Ok(()),
+/// Returns an external address that leads to the master of the first shard, once all instances have one.
+fn external_address(shards: &BTreeMap<u32, Arc<ShardObject>>) -> Option<Address> {
+    let mut all = Vec::new();
+    for shard in shards.values() {
+        for member in shard.status.as_ref()?.instances().members {
+            all.push(member.external_address?);
         }
     }
+    let first = all.into_iter().next()?;
+    Some(Address {
+        host: first.host,
+        port: first.rw_port?,
+    })
 }
 
 fn parameters() -> PatchParams {
@@ -417,7 +459,12 @@ impl ShardRuntime for KubernetesShards {
     async fn keep(&self, _wanted: &Sharding, shards: &BTreeSet<u32>) -> Result<(), Error> {
         let cluster = self.cluster();
         let own = self.own(&cluster).await;
-        let keep = |number: &u32| self.keep_shard(&cluster, *number, own.get(number).cloned());
+        let inheritance = Box::pin(self.inheritance(&cluster, &own)).await;
+        let inheritance = self.note("inherit", inheritance)?;
+        let inheritance = inheritance.as_ref();
+        let keep = |number: &u32| {
+            self.keep_shard(&cluster, *number, own.get(number).cloned(), inheritance)
+        };
         let kept = join_all(shards.iter().map(keep)).await;
         let outcome: Result<(), Error> = kept.into_iter().collect();
         // The round has got this far, so no write of the map is pending.
@@ -425,13 +472,14 @@ impl ShardRuntime for KubernetesShards {
         if own.keys().all(|number| shards.contains(number)) {
             self.note("remove", Ok(()))?;
         }
-        let seed = Box::pin(self.keep_seed(&cluster, &cluster.wanted.name)).await;
-        self.note(
-            "keep",
-            outcome
-                .and(seed)
-                .and(Box::pin(self.keep_growth(&cluster)).await),
-        )
+        let entrances = Box::pin(self.entrances.keep(&cluster)).await;
+        let outcome = self.note("keep", outcome.and(entrances));
+        if Instant::now() < *self.growth_due.lock() {
+            return outcome;
+        }
+        let grown = Box::pin(self.keep_growth(&cluster, inheritance)).await;
+        *self.growth_due.lock() = Instant::now() + GROWTH_INTERVAL;
+        outcome.and(self.note("grow", grown))
     }
 
     async fn remove(&self, shard: u32) -> Result<(), Error> {

@@ -28,6 +28,7 @@ use super::stream::watch;
 use super::world::{Scope, Wakes, World};
 use crate::cache::slim::Cached;
 use crate::cache::store::{Cache, Key};
+use crate::names::ADOPTED_FROM;
 use crate::names::FIELD_OWNER;
 use crate::objects::children::KINDS;
 
@@ -301,6 +302,14 @@ where
     }
 
     fn take(&self, cache: &Cache<K>, key: &Key, object: K) {
+        // No further event names the former resource, so its entry would stay for ever.
+        if let Some(former) = object
+            .annotations()
+            .get(ADOPTED_FROM)
+            .filter(|it| **it != key.name)
+        {
+            cache.remove(&Key::new(&key.namespace, former), object.meta());
+        }
         if cache.put(key, object) {
             self.world.wake(key, self.wakes);
         }
