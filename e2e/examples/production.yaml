@@ -21,6 +21,13 @@ spec:
     secretName: shop-tls
   auth:
     usersSecretName: shop-users
+  networkPolicy:
+    clients:
+      - podSelector:
+          matchLabels: {app: shop}
+    metricsFrom:
+      - namespaceSelector:
+          matchLabels: {kubernetes.io/metadata.name: monitoring}
   backup:
     url: s3://backups/shop
     secretName: shop-s3
