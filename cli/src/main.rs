@@ -18,6 +18,7 @@ mod export;
 mod import;
 mod keyspace;
 mod name_service;
+mod ping;
 mod search;
 mod telemetry;
 
@@ -69,6 +70,8 @@ enum Command {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
         words: Vec<String>,
     },
+    /// Check that a server accepts the login and answers, and that its cluster serves all slots
+    Ping(ping::PingOptions),
     /// Import an RDB or append-only file of Redis or Valkey into a running server
     #[command(after_help = "Keys with the same names are replaced.")]
     Import(import::ImportOptions),
@@ -176,6 +179,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             telemetry::for_hub(&config)?;
             tandem_hub::run(config)?;
         }
+        Command::Ping(options) => small_runtime()?.block_on(ping::run(options))?,
         Command::Import(options) => import::run(options, &runtime()?)?,
         Command::Export(options) => runtime()?.block_on(export::run(options))?,
         Command::Backup(options) => small_runtime()?.block_on(backup::command::run(options))?,

@@ -6,4 +6,5 @@ mod example;
 mod export;
 mod log_lines;
 mod password;
+mod ping;
 mod service;
