@@ -56,6 +56,15 @@ pub(crate) fn refusal(chart: &str, further: &[&str]) -> String {
     String::from_utf8(output.stderr).unwrap()
 }
 
+/// Returns the option that sets each value of a JSON object. Its keys can be paths.
+pub(crate) fn set_json(values: &Value) -> String {
+    let values = values.as_object().unwrap().iter();
+    let pairs: Vec<String> = values
+        .map(|(key, value)| format!("{key}={value}"))
+        .collect();
+    format!("--set-json={}", pairs.join(","))
+}
+
 fn template_words(chart: &str) -> [&str; 7] {
     [
         "template",

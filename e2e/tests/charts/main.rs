@@ -6,6 +6,7 @@
     reason = "what cannot be read fails the test"
 )]
 
+mod database;
 mod definitions;
 mod files;
 mod helm;
@@ -17,3 +18,4 @@ mod promtool;
 mod release;
 mod rendering;
 mod rules;
+mod schema;

@@ -1,4 +1,4 @@
-//! The lifecycle of a release on a real cluster: upgrade, rollback and uninstall affect neither instances nor data.
+//! The lifecycle of releases on a real cluster: upgrade, rollback and uninstall lose no data.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,10 +8,13 @@ use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
+use serde_json::json;
 use tandem_api::DoubleMaster;
 use tandem_e2e::client::Client;
-use tandem_e2e::cluster::{Stage, pod_address, wait_until};
+use tandem_e2e::cluster::deployed::usual_spec;
+use tandem_e2e::cluster::{Operator, Single, Stage, pod_address, wait_until};
 
+use super::files::{between, read};
 use super::helm;
 
 const READY_LIMIT: Duration = Duration::from_mins(4);
@@ -21,7 +24,7 @@ const DEMO: &str = "
 apiVersion: tandem.dev/v1alpha1
 kind: DoubleMaster
 metadata: {name: demo}
-spec: {storage: {size: 64Mi}}
+spec: {storage: {size: 64Mi}, auth: {enabled: false}}
 ";
 
 struct Release<'a> {
@@ -149,5 +152,49 @@ fn upgrade_rollback_and_uninstall_of_the_operator_touch_no_instance() -> Result<
     assert_eq!(release.lives()?, lives, "after the second installation");
     assert_eq!(release.value(writer)?, b"2");
     release.helm(&["uninstall", "tandem", "--wait"]);
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs a cluster and helm"]
+fn a_database_with_the_values_of_the_guide_passes_its_test_and_outlives_its_release() -> Result<()>
+{
+    let stage = Stage::begin("charts: a database")?;
+    let _operator = Operator::install_with(&stage, &["replicas=1"])?;
+    let release = Release { stage: &stage };
+    let guide = read("docs/migrate/bitnami.md");
+    let file = tempfile::NamedTempFile::new()?;
+    std::fs::write(&file, between(&guide, "```yaml\n", "```"))?;
+    let image = stage.cluster().image()?;
+    let (repository, tag) = image.rsplit_once(':').context("the image has no tag")?;
+    let further = json!({
+        "aliases": {"rw": ["shop-redis-master"]},
+        "spec": {"failover": usual_spec()["failover"]},
+        "test": {"repository": repository, "tag": tag},
+    });
+    let install = || {
+        let values = format!("--values={}", file.path().display());
+        let further = helm::set_json(&further);
+        release.helm(&["install", "dm", "charts/tandem-database", &values, &further]);
+        let log = release.helm(&["test", "dm", "--logs"]);
+        assert!(log.contains("shop-redis-master:6379 answers"), "{log}");
+    };
+    let database = Single::named(&stage);
+    database.use_password("secret");
+    stage.apply_secret("shop-password", "redis-password", "secret")?;
+
+    install();
+    database.wait_until_ready()?;
+    database.service("rw")?.ask::<()>(&["SET", "kept", "1"])?;
+    assert!(database.service("rw")?.ask::<()>(&["FLUSHALL"]).is_err());
+
+    release.helm(&["uninstall", "dm", "--wait"]);
+    stage.wait_for_count::<Pod>("tandem.dev/resource=dm", 0, READY_LIMIT)?;
+    install();
+    database.wait_until_ready()?;
+    assert_eq!(
+        database.service("rw")?.ask::<String>(&["GET", "kept"])?,
+        "1"
+    );
     Ok(())
 }

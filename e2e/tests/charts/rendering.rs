@@ -6,13 +6,19 @@ use serde_json::{Value, json};
 use super::files::{object, read, root};
 use super::helm;
 
+const CHARTS: [&str; 3] = [
+    "charts/tandem",
+    "charts/tandem-crds",
+    "charts/tandem-database",
+];
+
 /// Values file and rendered text of each, in charts/tandem/fixtures.
 const FIXTURES: &[&str] = &["default", "namespaced", "everything"];
 
 #[test]
 #[ignore = "needs helm"]
-fn both_charts_pass_the_linter() {
-    for chart in ["charts/tandem", "charts/tandem-crds"] {
+fn all_charts_pass_the_linter() {
+    for chart in CHARTS {
         helm::succeed(&[
             "lint",
             "--strict",
@@ -92,15 +98,8 @@ fn a_digest_overrides_the_tag_also_for_instances() {
 
 /// Renders the chart with a JSON object of values.
 fn rendered_with(values: &Value, further: &[&str]) -> Vec<Value> {
-    let values = values.as_object().unwrap().iter();
-    let values: Vec<String> = values
-        .map(|(key, value)| format!("--set-json={key}={value}"))
-        .collect();
-    let words: Vec<&str> = values
-        .iter()
-        .map(String::as_str)
-        .chain(further.iter().copied())
-        .collect();
+    let option = helm::set_json(values);
+    let words = [&[option.as_str()], further].concat();
     helm::objects("charts/tandem", &words)
 }
 
@@ -138,7 +137,7 @@ fn values_are_accepted_in_the_forms_that_other_charts_use() {
         (&other["maxUnavailable"], &other["minAvailable"]),
         (&json!(1), &Value::Null)
     );
-    for chart in ["charts/tandem", "charts/tandem-crds"] {
+    for chart in CHARTS {
         assert_eq!(helm::template(chart, &["--set=enabled=false"]).trim(), "");
     }
 }

@@ -293,6 +293,8 @@ fn checkout(names: &mut Names) -> Result<()> {
     let read = |path: &str| fs::read_to_string(format!("../{path}")).context(path.to_owned());
     let values = serde_saphyr::from_str(&read("charts/tandem/values.yaml")?)?;
     chart_values(&values, "", names);
+    let values = serde_saphyr::from_str(&read("charts/tandem-database/values.yaml")?)?;
+    chart_values(&values, "tandem-database", names);
     let alerts = read("charts/tandem/files/alerts.yaml")?;
     names.add("alert", between(&alerts, "- alert: ", '\n'));
     // Another test compares this page with the code.
