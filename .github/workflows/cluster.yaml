@@ -1,0 +1,38 @@
+name: Cluster
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+permissions:
+  contents: read
+concurrency: cluster-${{ github.ref }}
+jobs:
+  check:
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [stories]
+        part: [1/4, 2/4, 3/4, 4/4]
+        include:
+          - step: upgrades
+          - step: driver
+    runs-on: ubuntu-24.04
+    timeout-minutes: 310
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+          # `upgrades` builds the previous release.
+          fetch-depth: 0
+      - uses: ./.github/actions/tools
+      - run: sudo --preserve-env env "PATH=$PATH" .ci/run ${{ matrix.step }}
+        env:
+          TANDEM_PART: ${{ matrix.part }}
+          TANDEM_DRIVER_EVIDENCE: ${{ runner.temp }}/evidence
+      - if: failure() && matrix.step == 'driver'
+        run: sudo tar --create --gzip --file evidence.tar.gz --directory "$RUNNER_TEMP" evidence
+      - if: failure() && matrix.step == 'driver'
+        uses: actions/upload-artifact@v4
+        with:
+          name: evidence
+          path: evidence.tar.gz
