@@ -1,12 +1,12 @@
-//! Full volumes, on a replica and on the master that serves `-rw`. Expanding the volume is the only repair needed.
+//! Full volumes, on a replica and on the master that serves `-rw`. A volume is expanded, or else replaced.
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
-use k8s_openapi::api::events::v1::Event;
+use anyhow::{Result, ensure};
+use serde_json::json;
 use tandem_api::double_master::DoubleMasterStatus;
 use tandem_api::instances::MemberStatus;
-use tandem_e2e::cluster::pair::{HEAL_LIMIT, member, other, target};
+use tandem_e2e::cluster::pair::{HEAL_LIMIT, member, other};
 use tandem_e2e::cluster::{Pair, Stage, wait_until};
 use tandem_e2e::story::Instance;
 
@@ -75,72 +75,49 @@ fn a_replica_with_a_full_volume_blocks_no_writes_and_resumes_after_expansion() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_master_with_a_full_volume_loses_rw_and_writes_again_after_expansion() {
+fn a_master_with_a_full_volume_hands_over_and_gets_a_new_volume() {
     with_pair("volume full, master", |stage, _, pair| {
         let master = writer_with_small_volume(stage, pair).unwrap();
-        let slot = master.slot.clone();
-        let peer = pair.master(other(&slot)).unwrap();
-        let before = pair.status().unwrap().epochs;
+        // Its successor needs room, and the disk that the other volumes share may be nearly full.
+        let replica = replicas_of(pair, &master.slot).unwrap().remove(0);
+        stage.shrink_volume(&replica.name, LARGE).unwrap();
+        pair.wait_until_ready().unwrap();
         let clients = start_load(pair, "master");
 
         let since = Instant::now();
         let mut filled = Vec::new();
-        fill(pair, &slot, &master.name, &mut filled).unwrap();
-        let full = Instant::now();
-        let status =
-            fill_until(pair, &master, &mut filled, || told_full(pair, &master.name)).unwrap();
-        let shown = member(&status, &master.name).unwrap();
-        assert!(
-            !shown.writable && shown.reason.contains("no space left"),
-            "{shown:?}"
-        );
-        assert!(status.holds("Writable"), "its peer writes");
-        fill_until(pair, &master, &mut filled, || {
-            let behind = target(&pair.status()?, "rw");
-            ensure!(behind.as_ref() == Some(&peer.name), "-rw is on {behind:?}");
-            Ok(())
+        let status = fill_until(pair, &master, &mut filled, || {
+            let now = pair.master(&master.slot)?;
+            ensure!(now.name != master.name, "it is still the master");
+            told_full(pair, &master.name)
         })
         .unwrap();
-        switched_for_a_reason(stage, &master.name).unwrap();
-        let moved = full.elapsed();
-        clients.rw().wait_for_more(SOME).unwrap();
-        let endpoint = pair.service(&slot).unwrap();
-        let refuse = || endpoint.refusal(&["SET", "full:refused", "x"]);
-        let refusal = fill_until(pair, &master, &mut filled, refuse).unwrap();
-        assert!(
-            refusal.contains("MISCONF") && refusal.contains("no space left"),
-            "{refusal}"
-        );
-        reads(endpoint, &filled).unwrap();
-        std::thread::sleep(FULL_FOR);
-        clients.rw().wait_for_more(SOME).unwrap();
-        let found = pair.status().unwrap();
-        assert_eq!(found.epochs, before, "no instance was promoted");
-        reads(endpoint, &filled).unwrap();
+        let shown = member(&status, &master.name).unwrap();
+        assert!(!shown.writable && !shown.eligible, "{shown:?}");
+        assert!(status.holds("Writable"), "the others write");
+        let cause = &status.last_failover.as_ref().unwrap().cause;
+        assert!(cause.contains("full"), "{cause}");
+        clients.wait_for_more(SOME).unwrap();
+        reads(pair.instance(&master.name).unwrap(), &filled[..1]).unwrap();
 
-        stage.grow_volume(&master.name, LARGE).unwrap();
-        let grown = Instant::now();
-        pair.wait_until_ready().unwrap();
-        let healed = grown.elapsed();
+        // The data now exceeds the small volume, so purging its log no longer helps.
+        let primary = pair.master(&master.slot).unwrap();
+        let endpoint = pair.instance(&primary.name).unwrap();
+        while filled.len() * VALUE < SMALL as usize * 1_300_000 {
+            write_batch(endpoint, &mut filled).unwrap();
+        }
+        pair.change(&json!({"spec": {"failover": {"replaceLostAfterMs": 3000}}}))
+            .unwrap();
+        let old = master.volume.as_ref().unwrap();
+        pair.wait_until("a new volume", HEAL_LIMIT, |status| {
+            status.unused_volumes.contains(old)
+        })
+        .unwrap();
+        let status = pair.wait_until_ready().unwrap();
+        assert!(status.unmerged_volumes.is_empty());
         clients.wait_for_more(SOME).unwrap();
         let told = clients.finish().unwrap();
-        let status = pair.status().unwrap();
-        assert_eq!(status.epochs, before, "no failover");
-        assert_eq!(
-            target(&status, "rw"),
-            Some(peer.name),
-            "-rw stays where it is"
-        );
-        stage.says(format_args!(
-            "{}, the writer, full after {} values of {VALUE} bytes: \"{refusal}\"; -rw at the peer {} ms \
-             later; longest time without an answer -rw {} ms, -{slot} {} ms; whole {} ms after it grew",
-            master.name,
-            filled.len(),
-            moved.as_millis(),
-            told.rw_outage(since).as_millis(),
-            told.slot_outage(&slot, since).as_millis(),
-            healed.as_millis()
-        ));
+        stage.says(format_args!("a full writer: {}", told.outages(since)));
         pair.nothing_is_lost(&told.ledger()).unwrap();
         all_read(pair, &filled).unwrap();
     });
@@ -182,31 +159,32 @@ fn fill(pair: &Pair, slot: &str, until_full: &str, filled: &mut Vec<String>) -> 
     let endpoint = pair.service(slot)?;
     let watched = pair.instance(until_full)?;
     let limit = usize::try_from(SMALL)? * 1_000_000 * 2 / (VALUE * BATCH);
-    for batch in filled.len() / BATCH..limit {
+    for _ in filled.len() / BATCH..limit {
         if watched.status()?.volume_full {
             return Ok(());
         }
-        let mut connection = endpoint.connect_with(Duration::from_secs(3))?;
-        let keys = (0..BATCH).map(|key| format!("fill:{}", batch * BATCH + key));
-        let keys: Vec<String> = keys.collect();
-        let mut pipeline = redis::pipe();
-        for key in &keys {
-            pipeline.cmd("SET").arg(key).arg(value_of(key)).ignore();
-        }
-        // The primary does not answer the batch that fills its volume.
-        match pipeline.query::<()>(&mut connection) {
-            Ok(()) => filled.extend(keys),
-            Err(error)
-                if error.to_string().contains("no space left") || watched.status()?.volume_full =>
-            {
-                pair.stage()
-                    .says(format_args!("the filling ended with: {error}"));
-                return Ok(());
-            }
-            Err(error) => return Err(error).context("the slot does not accept writes"),
+        // The primary does not answer the batch that fills its volume, and disconnects its clients for the switchover.
+        if let Err(error) = write_batch(endpoint, filled) {
+            pair.stage()
+                .says(format_args!("the filling ended with: {error}"));
+            return Ok(());
         }
     }
     anyhow::bail!("{until_full} took {} values and is not full", filled.len())
+}
+
+/// Writes the next keys, and adds them to `filled` if all are acknowledged.
+fn write_batch(endpoint: Instance, filled: &mut Vec<String>) -> Result<()> {
+    let mut connection = endpoint.connect_with(Duration::from_secs(10))?;
+    let keys = (0..BATCH).map(|key| format!("fill:{}", filled.len() + key));
+    let keys: Vec<String> = keys.collect();
+    let mut pipeline = redis::pipe();
+    for key in &keys {
+        pipeline.cmd("SET").arg(key).arg(value_of(key)).ignore();
+    }
+    pipeline.query::<()>(&mut connection)?;
+    filled.extend(keys);
+    Ok(())
 }
 
 /// Bytes that differ from key to key and do not compress.
@@ -258,18 +236,4 @@ fn told_full(pair: &Pair, name: &str) -> Result<DoubleMasterStatus> {
     });
     ensure!(is_told, "the conditions are {:?}", status.conditions);
     Ok(status)
-}
-
-/// Checks that an Event names the master that `-rw` has left, and the reason.
-fn switched_for_a_reason(stage: &Stage, from: &str) -> Result<()> {
-    let words = format!("instead of {from}, whose volume is full");
-    wait_until("an Event explains why -rw moved", HEAL_LIMIT, || {
-        let events: Vec<Event> = stage.list("")?;
-        let told = events.iter().any(|event| {
-            let note = event.note.as_deref().unwrap_or_default();
-            event.reason.as_deref() == Some("WriterSwitched") && note.contains(&words)
-        });
-        ensure!(told, "none of {} does", events.len());
-        Ok(())
-    })
 }

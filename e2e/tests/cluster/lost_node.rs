@@ -1,4 +1,4 @@
-//! A node is lost for good, and later one is free again. Nobody types a command for Tandem.
+//! A node is lost for good, and later one is free again. Tandem needs no command.
 
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
@@ -14,7 +14,7 @@ use tandem_e2e::history::tag_of;
 use tandem_e2e::story::{Instance, Writers};
 
 use super::sharded::{apply, service, wait_until_balanced};
-use super::support::SOME;
+use super::support::{SOME, under_load, with_pair};
 
 fn status_of(stage: &Stage, name: &str) -> Result<FleetStatus> {
     stage.get::<SingleMaster>(name)?.status.context("no status")
@@ -35,6 +35,12 @@ fn wait_for_redundancy(stage: &Stage, names: &[&str], reason: &str) {
     };
     wait_until(reason, 2 * HEAL_LIMIT, || names.iter().try_for_each(has_it)).unwrap();
     stage.says(format_args!("ready, with {reason}"));
+}
+
+fn delete_node(stage: &Stage, node: &str) {
+    let nodes: Api<Node> = Api::all(stage.cluster().client());
+    let params = DeleteParams::default();
+    stage.cluster().run(nodes.delete(node, &params)).unwrap();
 }
 
 /// Loses the node of the first primary under load. Each resource comes with the start of its keys.
@@ -62,11 +68,7 @@ fn lose_a_node(stage: &Stage, resources: &[(&str, String)], is_deleted: bool) {
     let node = lost.node.as_ref().unwrap();
     stage.kill_node(node).unwrap();
     if is_deleted {
-        let nodes: Api<Node> = Api::all(stage.cluster().client());
-        stage
-            .cluster()
-            .run(nodes.delete(node, &DeleteParams::default()))
-            .unwrap();
+        delete_node(stage, node);
     }
     wait_for_redundancy(stage, &names, "SharedNode");
     progress();
@@ -119,4 +121,118 @@ fn shards_replace_the_instances_of_a_node_that_stays_away_and_spread_again() {
         &[("sc-0", tag_of(0, 2)), ("sc-1", tag_of(1, 2))],
         false,
     );
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn a_pair_replaces_a_lost_primary_and_merges_its_last_write_when_the_node_returns() {
+    with_pair("deleted node, Async", |stage, _, pair| {
+        under_load(pair, "salvage", || {
+            let lost = pair.writer().unwrap();
+            let node = lost.node.as_ref().unwrap();
+            let claim = lost.volume.as_ref().unwrap();
+            let tunnel = stage.tunnel(&lost.name).unwrap();
+            stage.isolate_node(node).unwrap();
+            tunnel.ask::<()>(&["SET", "last", "write"]).unwrap();
+            stage.kill_node(node).unwrap();
+            delete_node(stage, node);
+
+            pair.wait_until("a new volume", HEAL_LIMIT, |status| {
+                status.unmerged_volumes.contains(claim)
+            })
+            .unwrap();
+            pair.wait_until_ready().unwrap();
+            let read = |instance: Instance| instance.ask::<Option<String>>(&["GET", "last"]);
+            assert_eq!(read(pair.instance(&lost.name).unwrap()).unwrap(), None);
+
+            stage.start_node(node).unwrap();
+            let merged = pair.wait_until("a merged volume", HEAL_LIMIT, |status| {
+                status.unmerged_volumes.is_empty()
+            });
+            assert!(merged.unwrap().unused_volumes.contains(claim));
+            wait_until("the write is everywhere", HEAL_LIMIT, || {
+                ensure!(stage.get::<Pod>("dm-salvage").is_err(), "the pod is left");
+                for instance in pair.instances()? {
+                    ensure!(read(instance)?.is_some(), "{instance} lacks it");
+                }
+                Ok(())
+            })
+            .unwrap();
+        });
+    });
+}
+
+/// Creates a pod that requests all CPU of a node but 300m.
+fn occupy(stage: &Stage, model: &Pod, node: &str) -> Result<Api<Pod>> {
+    let nodes: Api<Node> = Api::all(stage.cluster().client());
+    let found = json!(stage.cluster().run(nodes.get(node))?);
+    let cores = found["status"]["allocatable"]["cpu"].as_str();
+    let cores: u32 = cores.context("no CPU")?.parse()?;
+    let spec = json!(model.spec);
+    let pod: Pod = serde_json::from_value(json!({
+        "metadata": {"name": "ballast"},
+        "spec": {
+            "nodeName": node,
+            "terminationGracePeriodSeconds": 0,
+            "securityContext": spec["securityContext"],
+            "containers": [{
+                "name": "ballast",
+                "image": "absent",
+                "imagePullPolicy": "Never",
+                "securityContext": spec["containers"][0]["securityContext"],
+                "resources": {"requests": {"cpu": format!("{}m", cores * 1000 - 300)}},
+            }],
+        },
+    }))?;
+    let pods: Api<Pod> = stage.api();
+    stage
+        .cluster()
+        .run(pods.create(&kube::api::PostParams::default(), &pod))?;
+    Ok(pods)
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn a_replica_keeps_its_volume_until_its_successor_has_found_room() {
+    let stage = Stage::begin("successor").unwrap();
+    stage.cordon("node3", true).unwrap();
+    let _operator = Operator::install(&stage).unwrap();
+    let mut spec = usual_spec();
+    spec["failover"]["spreadDelayMs"] = json!(1000);
+    spec["resources"]["requests"]["cpu"] = json!("400m");
+    let _single = Single::start(&stage, &spec).unwrap();
+    wait_for_redundancy(&stage, &["dm"], "SharedNode");
+    let writers = Writers::start("", &[service(&stage, "dm-rw").unwrap()], 2, pace());
+    let pods = occupy(&stage, &stage.get("dm-a-0").unwrap(), "node3").unwrap();
+    stage.cordon("node3", false).unwrap();
+    wait_until("the successor is pending", HEAL_LIMIT, || {
+        let status = status_of(&stage, "dm")?;
+        let redundant = status.condition("Redundant").context("no condition")?;
+        ensure!(
+            redundant.message.contains("Insufficient cpu"),
+            "{redundant:?}"
+        );
+        ensure!(status.holds("Ready") && status.unused_volumes.is_empty());
+        Ok(())
+    })
+    .unwrap();
+
+    stage
+        .cluster()
+        .run(pods.delete("ballast", &DeleteParams::default()))
+        .unwrap();
+    wait_for_redundancy(&stage, &["dm"], "ReplicasStream");
+    writers.wait_for_more(SOME).unwrap();
+    let ledger = writers.finish().unwrap();
+    let status = status_of(&stage, "dm").unwrap();
+    assert_eq!(status.unused_volumes.len(), 1);
+    let mut members = status.members.iter();
+    let moved = members
+        .find(|it| it.node.as_deref() == Some("node3"))
+        .unwrap();
+    let pod: Pod = stage.get(&moved.name).unwrap();
+    wait_until("the replica has all writes", HEAL_LIMIT, || {
+        ledger.check(Instance::on(pod_address(&pod)?, 6379))
+    })
+    .unwrap();
 }

@@ -9,11 +9,16 @@ use crate::error::Error;
 
 /// Deletes a volume claim if the status lists it as unused.
 pub(crate) async fn run(cluster: &Cluster, name: &str, volume: &str) -> Result<(), Error> {
-    check(&cluster.resource(name).await?, volume)?;
+    let object = cluster.resource(name).await?;
+    check(&object, volume)?;
     let claim = cluster.volume(volume).await?;
     cluster.delete_volume(&claim).await?;
     let size = size(&claim).unwrap_or_default();
     view::put(&format!("deleted {volume} {size}\n"));
+    let unmerged = &status_of(&object)?.unmerged_volumes;
+    if unmerged.iter().any(|it| it == volume) {
+        view::put("any writes that only this volume had are given up\n");
+    }
     Ok(())
 }
 

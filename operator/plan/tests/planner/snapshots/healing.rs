@@ -1,10 +1,14 @@
 //! Lost and crowded nodes, damaged files, full volumes, and replicas that make no progress.
 
-use super::fixture::{plan_of, single_plan_of};
+use tandem_plan::Step;
+use tandem_plan::salvage::{Progress, Recipients, progress};
+
+use super::fixture::{edited_plan_of, plan_of, single_plan_of};
 use super::inspect::{claimant, message, reason, steps};
 use super::pair::HEALTHY_PAIR;
 use super::voters::voters;
 
+const UNMERGED: &str = ", which may have unmerged writes";
 const GONE: &str = ", unknown: true, age: 9000, missed: 9, placement: {trouble: {node_lost: {node: n3, is_gone: true}}, away_ms: 600000}";
 
 #[test]
@@ -25,8 +29,8 @@ fn a_voter_on_a_lost_node_gets_a_new_volume_when_the_time_is_up() {
 }
 
 #[test]
-fn the_volume_of_a_lost_primary_in_async_mode_is_not_given_up() {
-    for (lost, is_replaced) in [
+fn a_lost_primary_in_async_mode_is_replaced_and_its_volume_is_marked() {
+    for (lost, is_merged) in [
         ("role: primary, epoch: 1, holds: {1: 9}", false),
         ("never_answered: true", false),
         ("role: replica, epoch: 2, holds: {1: 10}", false),
@@ -41,7 +45,9 @@ instances:
   sm-a-1: {{role: primary, epoch: 2, members: [1], holds: {{1: 9}}}}
 "
         ));
-        assert_eq!(!steps(&plan).is_empty(), is_replaced, "{plan}");
+        let mark = if is_merged { "" } else { UNMERGED };
+        let expected = format!("relocate sm-a-0 from the lost node n3{mark}");
+        assert_eq!(steps(&plan), [expected], "{plan}");
         assert!(message(&plan, "Ready").contains("rebuild --force"));
     }
 }
@@ -64,14 +70,16 @@ fn a_majority_in_one_place_is_ready_but_not_redundant_until_a_replica_can_move()
             "n1: x, n3: x",
             on_node,
             "SharedNode",
-            Some("relocate sm-a-1 from node n1"),
+            Some("move sm-a-1, not to node n1, not to node n2"),
         ),
         ("n4: x", in_zone, "SharedZone", None),
         (
             "n4: z",
             in_zone,
             "SharedZone",
-            Some("relocate sm-a-2 from zone y"),
+            Some(
+                "move sm-a-2, not to zone x, not to zone y, not to node n1, not to node n2, not to node n3",
+            ),
         ),
         (
             "n4: z",
@@ -194,4 +202,144 @@ fn an_instance_that_no_election_would_choose_is_not_shown_as_eligible() {
     let eligible: Vec<bool> = plan.status.members.iter().map(|it| it.eligible).collect();
     assert_eq!(eligible, [true, false, true]);
     assert!(plan.status.members[1].reason.contains("replica-priority 0"));
+}
+
+#[test]
+fn a_slot_that_has_lost_all_volumes_is_refilled_only_from_an_intact_master() {
+    let lost = format!("role: replica, epoch: 1{GONE}");
+    let recent = lost.replace("600000", "599999");
+    for (replica, peer, is_replaced) in [
+        (lost.as_str(), "holds: {1: 8}", true),
+        ("role: waiting", "holds: {1: 8}", true),
+        (recent.as_str(), "holds: {1: 8}", false),
+        (lost.as_str(), "holds: {1: 8}, damage: bit", false),
+        (lost.as_str(), "holds: {}", false),
+    ] {
+        let plan = plan_of(&format!(
+            "
+claims: {{a: {{epoch: 1, instance: dm-a-0}}, b: {{epoch: 1, instance: dm-b-0}}}}
+services: {{dm-rw: [dm-b-0], dm-b: [dm-b-0]}}
+instances:
+  dm-a-0: {{role: double_master, epoch: 1, holds: {{1: 9}}{GONE}}}
+  dm-a-1: {{{replica}}}
+  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, link: connecting, contact: 9000, {peer}}}
+"
+        ));
+        let step = format!("relocate dm-a-0 from the lost node n3{UNMERGED}");
+        assert_eq!(steps(&plan).contains(&step), is_replaced, "{plan}");
+    }
+}
+
+#[test]
+fn a_salvage_ends_when_two_instances_have_the_writes_of_the_volume() {
+    let former = "role: waiting, epoch: 1";
+    let linked = "role: replica, epoch: 2, follows: sm-a-0";
+    let unfetched = "the master has not fetched its writes; the master's log says why";
+    for (old, [primary, replica], expected) in [
+        (former, [8, 8], Progress::Unlinked),
+        ("role: primary, epoch: 1", [9, 9], Progress::Unlinked),
+        (
+            "role: replica, epoch: 2, follows: sm-a-1",
+            [8, 8],
+            Progress::Unlinked,
+        ),
+        ("data_set: other", [8, 8], Progress::Foreign),
+        (linked, [8, 8], Progress::Waiting(unfetched)),
+        (
+            linked,
+            [9, 8],
+            Progress::Waiting("no replica has its writes"),
+        ),
+        (linked, [9, 9], Progress::Merged),
+        (former, [9, 9], Progress::Merged),
+    ] {
+        let yaml = format!(
+            "
+spec: {{replicas: 1}}
+claims: {{a: {{epoch: 2, instance: sm-a-0}}}}
+instances:
+  sm-a-0: {{role: primary, epoch: 2, holds: {{1: {primary}}}}}
+  sm-a-1: {{{linked}, holds: {{1: {replica}}}}}
+  sm-a-2: {{{old}, holds: {{1: 9}}}}
+"
+        );
+        edited_plan_of(&yaml, |observed| {
+            let seen: Vec<_> = observed.instances.values().collect();
+            let group = Recipients {
+                address: seen[0].address.clone(),
+                primary: seen[0].last_status().unwrap().clone(),
+                replicas: vec![seen[1].last_status().cloned()],
+            };
+            let found = progress(seen[2].last_status().unwrap(), &group);
+            assert_eq!(found, expected, "{yaml}");
+        });
+    }
+}
+
+#[test]
+fn a_replica_that_stays_full_moves_if_its_primary_has_room_and_its_writes() {
+    for (primary, full_ms, moves) in [
+        ("volume: [25, 100], holds: {1: 9}", 600_000, true),
+        ("volume: [25, 100], holds: {1: 9}", 599_999, false),
+        ("volume: [24, 100], holds: {1: 9}", 600_000, false),
+        ("volume: [25, 100], holds: {1: 8}", 600_000, false),
+        ("damage: bit, holds: {1: 9}", 600_000, false),
+    ] {
+        let plan = single_plan_of(&format!(
+            "
+spec: {{replicas: 1}}
+claims: {{a: {{epoch: 2, instance: sm-a-0}}}}
+instances:
+  sm-a-0: {{role: primary, epoch: 2, {primary}}}
+  sm-a-1: {{role: replica, epoch: 2, follows: sm-a-0, holds: {{1: 9}}, volume_full: true, running: {full_ms}, placement: {{node: n2}}}}
+"
+        ));
+        let found = plan.steps().any(|it| matches!(it, Step::Move { .. }));
+        assert_eq!(found, moves, "{plan}");
+    }
+}
+
+#[test]
+fn a_scale_down_ends_although_its_replica_is_stuck() {
+    let crashing = ", exited: 5, placement: {restarts_itself: true, trouble: {crash_loop: {times: 9, how: x}}}";
+    let terminating = GONE.replace("away_ms", "terminating: true, away_ms");
+    let recent = terminating.replace("600000", "599999");
+    for (primary, replica, is_stopped) in [
+        ("", ", holds: {1: 9}", true),
+        (", damage: bit", ", holds: {1: 9}", false),
+        ("", ", holds: {1: 10}, running: 599999", false),
+        ("", ", holds: {1: 10}, running: 600000", true),
+        ("", crashing, true),
+        ("", terminating.as_str(), true),
+        ("", recent.as_str(), false),
+    ] {
+        let plan = single_plan_of(&format!(
+            "
+spec: {{replicas: 0}}
+claims: {{a: {{epoch: 2, instance: sm-a-0, age: 600000}}}}
+instances:
+  sm-a-0: {{role: primary, epoch: 2, running: 600000, holds: {{1: 9}}{primary}}}
+  sm-a-1: {{role: replica, epoch: 2, follows: sm-a-0, link: connecting{replica}}}
+"
+        ));
+        let found = plan.steps().any(|it| matches!(it, Step::Stop { .. }));
+        assert_eq!(found, is_stopped, "{replica}: {plan}");
+    }
+}
+
+#[test]
+fn a_volume_from_a_scale_down_delays_the_cleanup_only_for_a_while() {
+    for (age, is_forgotten) in [(599_999, false), (600_000, true)] {
+        let plan = single_plan_of(&format!(
+            "
+spec: {{replicas: 0}}
+claims: {{a: {{epoch: 2, instance: sm-a-0, age: {age}}}}}
+retained: {{sm-a-1: {{serverId: 1, epoch: 1}}}}
+instances:
+  sm-a-0: {{role: primary, epoch: 2, running: 600000, members: [1], siblings: [sm-a-1, lost]}}
+"
+        ));
+        let step = "members sm-a-0: 1, instances sm-a-0".to_owned();
+        assert_eq!(steps(&plan).contains(&step), is_forgotten, "{plan}");
+    }
 }

@@ -1,0 +1,69 @@
+//! Decides the steps of a *salvage*, which merges the last writes of a volume that was replaced with its lost node.
+//!
+//! A temporary server runs on the volume and follows the primary, which fetches the records that it lacks, as from any
+//! former primary. That server is not an instance of the resource: it is never promoted, and no plan waits for it.
+
+use tandem_proto::Address;
+use tandem_proto::status::{InstanceStatus, LinkKind};
+
+use crate::group::has_merged;
+
+/// The state of a salvage.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Progress {
+    /// The volume has no data of this group. Following the primary would overwrite it.
+    Foreign,
+    /// Its server has to be pointed at the primary.
+    Unlinked,
+    /// The primary is fetching its records.
+    Sending,
+    /// Nothing is transferred, for this reason.
+    Waiting(&'static str),
+    /// The group has all its writes.
+    Merged,
+}
+
+/// The answers of the group that receives the writes.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Recipients {
+    /// Address of the holder of the claim.
+    pub address: Address,
+    /// Status of that instance.
+    pub primary: InstanceStatus,
+    /// Status of each replica, if it answers.
+    pub replicas: Vec<Option<InstanceStatus>>,
+}
+
+/// Compares the status of the server on the old volume with those of its group.
+pub fn progress(old: &InstanceStatus, group: &Recipients) -> Progress {
+    let primary = &group.primary;
+    if !primary.role.is_primary() || !primary.eligible || primary.quorum.is_some() {
+        return Progress::Waiting("its slot has no intact master in Async mode");
+    }
+    if old.cluster_id != primary.cluster_id || old.server_id != primary.server_id {
+        return Progress::Foreign;
+    }
+    if old.epoch > primary.epoch {
+        return Progress::Waiting("it knows a later epoch than the master");
+    }
+    let has_all = |other: &InstanceStatus| has_merged(other, old, old.server_id, primary.epoch);
+    if !old.role.is_primary() && has_all(primary) {
+        // The volume is never read again, so the writes must survive the loss of the primary.
+        if group.replicas.is_empty() || group.replicas.iter().flatten().any(has_all) {
+            return Progress::Merged;
+        }
+        return Progress::Waiting("no replica has its writes");
+    }
+    let is_linked = old.links.iter().any(|link| {
+        link.kind == LinkKind::Replica
+            && link.host == group.address.host
+            && link.port == group.address.port
+    });
+    if !is_linked || old.epoch < primary.epoch {
+        Progress::Unlinked
+    } else if old.receivers.iter().any(|it| it.kind == LinkKind::Handover) {
+        Progress::Sending
+    } else {
+        Progress::Waiting("the master has not fetched its writes; the master's log says why")
+    }
+}
