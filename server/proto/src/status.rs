@@ -95,7 +95,7 @@ pub struct InstanceStatus {
     #[serde(default)]
     pub clock_skew_ms: u64,
     /// Milliseconds since the last client that had written was disconnected; 0 while one is connected.
-    /// Absent in older releases.
+    /// Clients of the `rw-port` count only while they are forwarded. Absent in older releases.
     #[serde(default)]
     pub clients_gone_ms: Option<u64>,
     /// Ids of the other known instances of its group. While one of them is away, no metadata is collected that its

@@ -36,6 +36,7 @@ pub(super) fn run(
     args: &[&[u8]],
     reply: &mut Reply<'_>,
 ) -> Flow {
+    session.route.is_tool = true;
     if let Some(request) = Request::parse(&args[1..]) {
         return bulk::download(server, session, request);
     }
@@ -130,15 +131,20 @@ fn administer(
             server.instance.neighbours.meet(addresses);
             reply.ok();
         }
-        (Ok(Command::Disconnect), _) => {
-            server.send_all(&|| Message::Disconnect);
-            reply.ok();
+        (Ok(Command::Disconnect), _) => tell_workers(server, || Message::Disconnect, reply),
+        (Ok(Command::Recall { age_ms }), _) => {
+            tell_workers(server, || Message::Recall(age_ms.clone()), reply);
         }
         (Ok(Command::Import(command)), _) => {
             reply.ok_or_error(import(server, command).map_err(Refusal::from));
         }
     }
     Flow::Next
+}
+
+fn tell_workers(server: &Server, message: impl Fn() -> Message, reply: &mut Reply<'_>) {
+    server.send_all(&message);
+    reply.ok();
 }
 
 fn json(status: &InstanceStatus, reply: &mut Reply<'_>) {

@@ -167,3 +167,34 @@ fn every_voter_leads_to_the_elected_primary_and_forwards_until_it_is_released() 
     open(primary, 1);
     direct.expect(&[("INCR n", "3")]);
 }
+
+#[test]
+fn a_recall_closes_only_the_applications_of_its_period_on_the_client_port() {
+    let site = Site::start(&WITH_PORT);
+    open(&site, 1);
+    let mut routed = Client::connect(rw_port(&site));
+    routed.ok(&["SET", "k", "v"]);
+    assert_ne!(site.status().clients_gone_ms, Some(0));
+    let mut reader = site.client();
+    reader.expect(&[("GET k", "v")]);
+    let mut operator = site.client();
+    operator.ok(&["TANDEM", "DISCONNECT"]);
+    operator.ok(&["TANDEM", "DISCONNECT", "AGE", "3600000", "7200000"]);
+    for _ in 0..3 {
+        reader.expect(&[("GET k", "v")]);
+    }
+
+    let mut subscriber = site.client();
+    subscriber.call(&["SUBSCRIBE", "news"]);
+    let mut blocked = site.client();
+    blocked.ask(&["BLPOP", "jobs", "0"]);
+    site.wait_for_blocked(1);
+    operator.ok(&["TANDEM", "DISCONNECT", "AGE", "0", "3600000"]);
+    for mut recalled in [reader, subscriber, blocked] {
+        assert_eq!(recalled.next_reply(), None);
+    }
+    for _ in 0..3 {
+        routed.ok(&["SET", "k", "v"]);
+        operator.expect(&[("GET k", "v")]);
+    }
+}

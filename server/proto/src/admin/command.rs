@@ -1,5 +1,6 @@
 //! The types of the `TANDEM` subcommands, each with its syntax.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -56,7 +57,11 @@ pub enum AdminCommand {
     /// answer.
     Meet(Vec<Address>),
     /// `DISCONNECT`: closes the connections of the clients that have written, each between two commands.
+    /// Those of the `rw-port` follow its route instead.
     Disconnect,
+    /// `DISCONNECT AGE min-ms max-ms`: closes the connections to the client port that have such an age, inclusive.
+    /// Connections that have sent a `TANDEM` command stay.
+    Recall { age_ms: RangeInclusive<u64> },
     /// `RW ...`: moves the `rw-port` between masters.
     Rw(RwCommand),
     /// `QUORUM ...`: promotes an instance in quorum mode, or changes its voters.
@@ -78,6 +83,8 @@ pub enum AdminCommand {
 pub enum HandOverCommand {
     /// `STATUS`: returns the [successor](crate::shards::Successor) as JSON, which is `null` if there is none.
     Status,
+    /// `SCRIPTS`: returns the bodies of the scripts that `SCRIPT LOAD` has added.
+    Scripts,
     /// `BEGIN cluster`: records that the cluster with this id was empty, and is being filled from here.
     Begin(String),
     /// `PAUSE`: holds back writes for under a second. Returns a name, which follows the names of all written keys for

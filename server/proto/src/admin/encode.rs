@@ -27,7 +27,7 @@ impl AdminCommand {
             Self::Resync { .. } => "RESYNC",
             Self::Instances(_) => "INSTANCES",
             Self::Meet(_) => "MEET",
-            Self::Disconnect => "DISCONNECT",
+            Self::Disconnect | Self::Recall { .. } => "DISCONNECT",
             Self::Rw(_) => "RW",
             Self::Quorum(_) => "QUORUM",
             Self::Import(_) => "IMPORT",
@@ -49,10 +49,12 @@ impl AdminCommand {
         out.arg("TANDEM").arg(self.name());
         match self {
             Self::Status | Self::Disconnect => &mut out,
+            Self::Recall { age_ms } => out.arg("AGE").arg(age_ms.start()).arg(age_ms.end()),
             Self::FullStatus => out.arg("FULL"),
             Self::HandOver(command) => match command {
                 HandOverCommand::Status => out.arg("STATUS"),
                 HandOverCommand::Begin(cluster) => out.arg("BEGIN").arg(cluster),
+                HandOverCommand::Scripts => out.arg("SCRIPTS"),
                 HandOverCommand::Pause => out.arg("PAUSE"),
                 HandOverCommand::To(address) => out.arg("TO").address(address),
                 HandOverCommand::Undo => out.arg("UNDO"),

@@ -46,6 +46,8 @@ pub enum ParseError {
     PeersUsage,
     #[error("ERR use TANDEM REMOVE server-id [FORCE]")]
     RemoveUsage,
+    #[error("ERR use TANDEM DISCONNECT [AGE min-ms max-ms]")]
+    DisconnectUsage,
     #[error(
         "ERR use TANDEM RW SET|RELEASE revision instance-id host port, or TANDEM RW OPEN revision"
     )]
@@ -141,6 +143,11 @@ impl AdminCommand {
             (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id).into()).collect()),
             (b"meet", _) => Self::Meet(address_pairs(args)?),
             (b"disconnect", []) => Self::Disconnect,
+            (b"disconnect", [option, min, max]) if is(option, "age") => {
+                let min = integer(min).ok_or(ParseError::DisconnectUsage)?;
+                let max = integer(max).ok_or(ParseError::DisconnectUsage)?;
+                Self::Recall { age_ms: min..=max }
+            }
             (b"handover", words) => hand_over(words)?,
             (b"rw", _) => Self::Rw(rw(args).ok_or(ParseError::RwUsage)?),
             (b"quorum", _) => Self::Quorum(quorum(args).ok_or(ParseError::QuorumUsage)?),
@@ -461,6 +468,7 @@ fn hand_over(words: &[&[u8]]) -> Result<AdminCommand, ParseError> {
         [verb, host, port] if is(verb, "to") => {
             AdminCommand::HandOver(HandOverCommand::To(address(host, port)?))
         }
+        [verb] if is(verb, "scripts") => AdminCommand::HandOver(HandOverCommand::Scripts),
         [verb] if is(verb, "undo") => AdminCommand::HandOver(HandOverCommand::Undo),
         [verb, keys @ ..] if is(verb, "follow") => {
             AdminCommand::Journal(JournalCommand::Follow(owned(keys)))

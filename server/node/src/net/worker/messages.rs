@@ -8,8 +8,21 @@ use crate::instance::patience::Stake;
 use crate::net::admit::admit;
 use crate::net::connection::Hold;
 use crate::net::socket::has_left;
+use crate::state::session::Session;
+use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
+use tandem_proto::Side;
+
+/// Whether an application may have opened this connection through the Service of a group, within the given period.
+fn is_recalled(session: &Session, age_ms: &RangeInclusive<u64>) -> bool {
+    let route = &session.route;
+    !route.is_rw
+        && !route.is_tool
+        && route.side == Side::Internal
+        && session.feed.outlet.is_none()
+        && age_ms.contains(&(session.live.since.elapsed().as_millis() as u64))
+}
 
 impl Worker {
     /// Handles all messages. Returns whether the thread is to stop.
@@ -58,13 +71,8 @@ impl Worker {
                         self.close(index);
                     }
                 }
-                Message::Disconnect => {
-                    let all = self
-                        .connections
-                        .iter_mut()
-                        .map(|(_, connection)| connection);
-                    all.for_each(|one| one.leaving |= one.session.writer.has_written);
-                }
+                Message::Disconnect => self.dismiss(|it| it.writer.has_written && !it.route.is_rw),
+                Message::Recall(age_ms) => self.dismiss(|it| is_recalled(it, &age_ms)),
                 Message::Echo(count) => {
                     count.fetch_add(1, Ordering::Release);
                 }
@@ -104,14 +112,20 @@ impl Worker {
 
     /// Ends the connections to the `rw-port` if this instance is not its holder any more.
     fn dismiss_rw_clients(&mut self) {
-        let instance = &self.server.instance;
-        if instance.routing.is_open() {
-            return;
+        if !self.server.instance.routing.is_open() {
+            self.dismiss(|it| it.route.is_rw);
         }
+    }
+
+    /// Ends the chosen connections between two commands. Blocked clients and subscribers may never send another one, so
+    /// they go at once.
+    fn dismiss(&mut self, is_chosen: impl Fn(&Session) -> bool) {
         let mut blocked = Vec::new();
         let all = self.connections.iter_mut();
-        for (index, connection) in all.filter(|(_, one)| one.session.route.is_rw) {
+        for (index, connection) in all.filter(|(_, one)| is_chosen(&one.session)) {
             connection.leaving = true;
+            connection.closing |=
+                connection.session.subscriptions.is_some() && connection.is_between_commands();
             // A blocked client that is not in the table has a reply on its way.
             if connection.wait.is_some()
                 && self

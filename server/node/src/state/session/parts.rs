@@ -37,6 +37,8 @@ pub struct Route {
     pub is_rw: bool,
     /// Whether it has arrived at that port of a shard's former master.
     pub is_stray: bool,
+    /// Whether it has sent a `TANDEM` command. The operator and the tools mean this very instance.
+    pub is_tool: bool,
     /// The network that the client has come from.
     pub side: Side,
 }
