@@ -10,9 +10,10 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tandem_plan::Address;
 use tandem_proto::admin::{
-    AdminCommand, ArchiveCommand, BulkCommand, Peer, QuorumCommand, RwCommand, ShardsCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, Peer, QuorumCommand, RwCommand,
+    ShardsCommand,
 };
-use tandem_proto::shards::{Assignment, Directory, ShardStatus};
+use tandem_proto::shards::{Assignment, Directory, ShardStatus, Successor};
 use tandem_proto::status::quorum::{Preferences, Stamp, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::value::Value;
@@ -25,6 +26,7 @@ pub use access::{
     AUTHORITIES_KEY, Access, CERTIFICATE_KEY, Identity, IdentityError, PRIVATE_KEY_KEY,
 };
 pub use endpoint::{BULK_TIMEOUT, Endpoint, Server, ServerParser, call_for_bytes, full_status};
+pub use tandem_client::tls::Usage;
 pub use tandem_client::{Connection, Error as Failure, Pipeline};
 
 /// Timeout for connecting, including authentication.
@@ -182,6 +184,12 @@ impl InstanceClient {
         Ok(status)
     }
 
+    /// Sends [`HandOverCommand::Status`].
+    pub async fn successor(&mut self) -> Result<Option<Successor>, Error> {
+        self.json(AdminCommand::HandOver(HandOverCommand::Status))
+            .await
+    }
+
     /// Sends [`ShardsCommand::Status`].
     pub async fn shard_status(&mut self) -> Result<ShardStatus, Error> {
         self.json(AdminCommand::Shards(ShardsCommand::Status)).await
@@ -275,6 +283,14 @@ impl InstanceClient {
     /// Sends [`AdminCommand::Disconnect`].
     pub async fn disconnect_clients(&mut self) -> Result<(), Error> {
         self.run(AdminCommand::Disconnect).await
+    }
+
+    /// Sends [`AdminCommand::Recall`].
+    pub async fn recall_clients(
+        &mut self,
+        age_ms: std::ops::RangeInclusive<u64>,
+    ) -> Result<(), Error> {
+        self.run(AdminCommand::Recall { age_ms }).await
     }
 
     /// Replaces the peers.

@@ -34,6 +34,7 @@ pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Obser
         requests: runtime.requests(),
         retained: runtime.retained(),
         since_routed_ms: runtime.since_routed_ms(),
+        since_slot_routed_ms: runtime.since_slot_routed_ms(),
         obstacles: runtime.obstacles(),
         room: runtime.room(),
         shard_groups: runtime.shard_groups(),

@@ -111,6 +111,11 @@ pub trait Runtime: Send + Sync + 'static {
         BTreeMap::new()
     }
 
+    /// Returns the same as [`Self::since_routed_ms`], for the services of the groups alone.
+    fn since_slot_routed_ms(&self) -> BTreeMap<InstanceName, u64> {
+        BTreeMap::new()
+    }
+
     /// Starts an instance, without a role.
     fn start(
         &self,

@@ -46,6 +46,8 @@ pub enum Reason {
     ResyncRequested,
     /// An instance gets or loses a vote in quorum mode.
     VotersChanged,
+    /// A scale-down changes the default mode from Quorum to Async.
+    QuorumModeEnded,
     /// A process is started.
     InstanceStarted,
     /// A hung process is killed and started again.
@@ -76,8 +78,14 @@ pub enum Reason {
     PasswordChanging,
     /// All instances use the new password.
     PasswordChanged,
+    /// The specification does not restrict which clients can connect.
+    ClientsUnrestricted,
     /// A volume could not be expanded.
     VolumeNotExpanded,
+    /// The last writes of a replaced volume have reached its group.
+    VolumeMerged,
+    /// An attempt to merge the last writes of a replaced volume has failed.
+    VolumeNotMerged,
     /// A duplication is starting, copying or paused.
     DuplicationWaiting,
     /// Writes are duplicated as they happen.
@@ -104,11 +112,14 @@ impl Reason {
             | Self::ClaimPassedOn
             | Self::WriterLost
             | Self::SlotLost
+            | Self::QuorumModeEnded
             | Self::ResyncRequested
             | Self::InstanceRestarted
             | Self::InstancesUnreachable
             | Self::InstanceRelocated
             | Self::RequestRefused
+            | Self::VolumeNotMerged
+            | Self::ClientsUnrestricted
             | Self::DuplicationInterrupted
             | Self::VolumeNotExpanded => Severity::Warning,
             Self::FirstPrimary
@@ -127,6 +138,7 @@ impl Reason {
             | Self::InstanceResized
             | Self::SettingsApplied
             | Self::RequestDone
+            | Self::VolumeMerged
             | Self::FailoverServed
             | Self::FailoverRestored
             | Self::DuplicationWaiting

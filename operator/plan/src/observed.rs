@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_proto::status::quorum::Term;
-use tandem_proto::status::{InstanceStatus, LinkKind, LinkStatus};
+use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus};
 pub use tandem_proto::{Address, Epoch, InstanceId, ServerId};
 use tandem_proto::{Code, Refusal};
 
@@ -36,6 +36,8 @@ pub struct Observed {
     /// Milliseconds since a Service for writes last routed to each instance; 0 if one still does. An entry lasts while
     /// nodes may still send clients there. Empty if the runtime switches Services instantly.
     pub since_routed_ms: BTreeMap<InstanceName, u64>,
+    /// The same for the Services of the groups alone.
+    pub since_slot_routed_ms: BTreeMap<InstanceName, u64>,
     /// Problems with objects other than the instances.
     pub obstacles: Vec<Obstacle>,
     /// The room for moves. A group without an entry is spread already, or the runtime cannot spread it.
@@ -75,6 +77,8 @@ pub struct InstanceObservation {
     pub allowance: Allowance,
     /// Age of the oldest write in its log that is not durable yet; 0 if there is none.
     pub unsynced_ms: u64,
+    /// Time for which all its answers have shown it [out of space](is_out_of_space); 0 if the last one does not.
+    pub full_ms: u64,
     /// Whether the process started before the operator did. If so, a missing answer does not mean that it is still
     /// starting.
     pub predates_operator: bool,
@@ -275,6 +279,19 @@ pub(crate) fn accepts_writes(status: &InstanceStatus) -> bool {
 pub(crate) fn defect(status: &InstanceStatus) -> Option<&'static str> {
     let damaged = status.damage.as_ref().map(|_| "has a damaged data file");
     damaged.or(status.volume_full.then_some("has a full volume"))
+}
+
+/// Whether less than a quarter of an instance's volume is free.
+pub(crate) fn is_nearly_full(status: &InstanceStatus) -> bool {
+    let volume = status.volume;
+    status.volume_full || volume.is_some_and(|it| it.free_bytes < it.total_bytes / 4)
+}
+
+/// Whether the volume of an instance is full, or may be too full for the resync that it needs as a replica.
+pub fn is_out_of_space(status: &InstanceStatus) -> bool {
+    let is_stuck =
+        |it: &LinkStatus| it.kind == LinkKind::Replica && it.state != LinkState::Streaming;
+    status.volume_full || (is_nearly_full(status) && status.links.iter().any(is_stuck))
 }
 
 /// Silence after which a link has missed a ping, and no longer shows where its source runs.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tandem_api::ConditionStatus;
-use tandem_api::instances::RestoreFrom;
+use tandem_api::instances::{RestoreFrom, Tls};
 
 /// A problem of a resource that needs a person.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +26,10 @@ pub enum ObstacleKind {
     ConfigRefused,
     /// A Secret that pods need to start is missing or has no usable value.
     SecretMissing,
+    /// The certificate has expired, so that no new connection with TLS succeeds.
+    CertificateExpired,
+    /// The file of `spec.auth.usersSecretName` is missing or invalid.
+    UsersRefused,
     /// An object cannot be created or updated.
     WriteFailed,
     /// The data of `spec.restoreFrom` is not on all instances yet.
@@ -34,6 +38,8 @@ pub enum ObstacleKind {
     RestoreFailed,
     /// The Service `-rw` selects a master, but Kubernetes does not route clients to it.
     NotRouted,
+    /// `spec.config` has a setting without effect. The resource stays ready.
+    ConfigIgnored,
     /// A volume cannot be resized as specified. The resource stays ready.
     VolumeNotResized,
     /// An instance has no address for external clients. The resource stays ready.
@@ -42,6 +48,12 @@ pub enum ObstacleKind {
     CompactionStalled,
     /// Two instances have the same records, but different data. The resource stays ready.
     CopiesDiffer,
+    /// The Secret of `spec.tls` is missing or invalid. The instances do not use it, so the resource stays ready.
+    CertificateUnusable,
+    /// The certificate should have been renewed by now. The resource stays ready.
+    CertificateExpiring,
+    /// The mode is Async only because there are too few replicas. The resource stays ready.
+    AsyncByDefault,
 }
 
 impl ObstacleKind {
@@ -51,6 +63,23 @@ impl ObstacleKind {
             Self::NameTaken => ("NameTaken", ConditionStatus::True, "NotOwned"),
             Self::ConfigRefused => ("ConfigApplied", ConditionStatus::False, "Refused"),
             Self::SecretMissing => ("SecretsAvailable", ConditionStatus::False, "Missing"),
+            Self::UsersRefused => ("UsersApplied", ConditionStatus::False, "Refused"),
+            Self::ConfigIgnored => ("ConfigEffective", ConditionStatus::False, "NoEffect"),
+            Self::CertificateExpired => (
+                Tls::CERTIFICATE_CONDITION,
+                ConditionStatus::False,
+                "Expired",
+            ),
+            Self::CertificateUnusable => (
+                Tls::CERTIFICATE_CONDITION,
+                ConditionStatus::False,
+                "Unusable",
+            ),
+            Self::CertificateExpiring => (
+                Tls::CERTIFICATE_CONDITION,
+                ConditionStatus::False,
+                "ExpiresSoon",
+            ),
             Self::WriteFailed => ("ObjectsApplied", ConditionStatus::False, "WriteFailed"),
             Self::Restoring => (RestoreFrom::CONDITION, ConditionStatus::False, "Restoring"),
             Self::RestoreFailed => (
@@ -63,6 +92,7 @@ impl ObstacleKind {
             Self::NoExternalAddress => ("Exposed", ConditionStatus::False, "NoAddress"),
             Self::CompactionStalled => ("Compacted", ConditionStatus::False, "Stalled"),
             Self::CopiesDiffer => ("CopiesEqual", ConditionStatus::False, "KeysDiffer"),
+            Self::AsyncByDefault => ("QuorumMode", ConditionStatus::False, "TooFewReplicas"),
         }
     }
 
@@ -72,13 +102,19 @@ impl ObstacleKind {
             Self::NameTaken => Some("NameTaken"),
             Self::ConfigRefused => Some("InvalidSpecification"),
             Self::SecretMissing => Some("NoPassword"),
+            Self::UsersRefused => Some("InvalidUsers"),
+            Self::CertificateExpired => Some("CertificateExpired"),
             Self::WriteFailed => Some("WriteFailed"),
             Self::Restoring => Some("Restoring"),
             Self::RestoreFailed => Some("RestoreFailed"),
             Self::NotRouted => Some("NotRouted"),
             Self::VolumeNotResized
+            | Self::ConfigIgnored
             | Self::NoExternalAddress
             | Self::CompactionStalled
+            | Self::CertificateUnusable
+            | Self::CertificateExpiring
+            | Self::AsyncByDefault
             | Self::CopiesDiffer => None,
         }
     }
@@ -92,7 +128,7 @@ impl ObstacleKind {
     pub fn prevents_start(self) -> bool {
         matches!(
             self,
-            Self::NameTaken | Self::ConfigRefused | Self::SecretMissing
+            Self::NameTaken | Self::ConfigRefused | Self::SecretMissing | Self::CertificateExpired
         )
     }
 }

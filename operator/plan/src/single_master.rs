@@ -39,6 +39,8 @@ impl Kind for SingleMaster {
             has_sentinel: true,
             ..Topology::default()
         };
-        topology.fleet(self, |_| "spec.replicas".into())
+        let mut fleet = topology.fleet(self, |_| "spec.replicas".into())?;
+        fleet.is_async_by_default = spec.sync.mode.is_none() && spec.replicas < QUORUM_REPLICAS_MIN;
+        Ok(fleet)
     }
 }

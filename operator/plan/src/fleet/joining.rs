@@ -1,12 +1,12 @@
-//! Keeps clients away from a new member of a hub until it has received the data of the others.
+//! Keeps clients away from a new master until it has received the data of the others.
 
 use tandem_proto::Epoch;
-use tandem_proto::status::LinkState;
+use tandem_proto::status::{InstanceStatus, LinkState};
 
 use super::links::link_between;
 use super::specification::Fleet;
 use super::state::GroupState;
-use crate::election::total_records;
+use crate::election::{records_from, total_records};
 use crate::observed::Observed;
 
 /// Number of records that a new member may lack when it accepts its first clients, besides one percent of all.
@@ -14,21 +14,74 @@ const MISSING_MAX: u64 = 1000;
 
 /// Clears `takes_clients` of the members that have not caught up yet.
 pub(super) fn hold_back_clients(fleet: &Fleet, groups: &mut [GroupState<'_>], observed: &Observed) {
-    let Some(hub) = fleet.hub() else {
-        return;
+    let hub = fleet.hub().and_then(|hub| groups.get(hub));
+    let is_open = |member: &GroupState<'_>| {
+        if let Some(hub) = hub {
+            return has_joined(fleet, member, hub, observed);
+        }
+        let mut peers = groups.iter().filter(|it| it.spec.name != member.spec.name);
+        !peers.any(|peer| is_filling(fleet, member, peer, observed))
     };
     let has_joined: Vec<bool> = groups
         .iter()
-        .map(|member| {
-            member.takes_clients
-                && groups
-                    .get(hub)
-                    .is_none_or(|hub| has_joined(fleet, member, hub, observed))
-        })
+        .map(|it| it.takes_clients && is_open(it))
         .collect();
     for (group, has_joined) in groups.iter_mut().zip(has_joined) {
         group.takes_clients = has_joined;
     }
+}
+
+/// Whether one master of a pair is still copying the data of the other.
+///
+/// Once its Service has a target, it keeps its clients however far it lags. Before that, only the master that has
+/// written less waits, so that two never wait for each other.
+fn is_filling(
+    fleet: &Fleet,
+    member: &GroupState<'_>,
+    peer: &GroupState<'_>,
+    observed: &Observed,
+) -> bool {
+    let service = fleet.name.service(member.spec.name.as_str());
+    if !observed.services.get(&service).is_some_and(Vec::is_empty) {
+        return false;
+    }
+    let primary = member.decision.state.primary();
+    let Some(status) = primary.and_then(|it| observed.last_status(it)) else {
+        return false;
+    };
+    let is_new = status.epoch <= Epoch::FIRST;
+    let sources = peer
+        .participants
+        .iter()
+        .filter_map(|it| observed.last_status(it));
+    let Some(source) = sources.max_by_key(|it| total_records(it)) else {
+        return is_new && observed.is_incomplete(&fleet.timing);
+    };
+    let own_id = member.spec.server_id;
+    if records_from(status, own_id) >= records_from(source, peer.spec.server_id) {
+        return false;
+    }
+    let received = |it: &InstanceStatus| total_records(it) - records_from(it, own_id);
+    let all = received(source);
+    let held = readers(member, observed).map(received).min().unwrap_or(0);
+    let link = link_between(fleet, member, peer, observed);
+    let is_copying = link.is_some_and(|it| it.state == LinkState::FullResync);
+    held == 0 || (is_copying && held < all) || (is_new && !is_nearly_all(held, all))
+}
+
+/// Returns the statuses of the instances of a group to which Services would lead. A replica can count as in sync just
+/// after its primary has received a copy of the data.
+fn readers<'o>(
+    group: &'o GroupState<'_>,
+    observed: &'o Observed,
+) -> impl Iterator<Item = &'o InstanceStatus> {
+    let followers = group.decision.followers.iter();
+    let all = followers.chain(group.decision.state.primary());
+    all.filter_map(|it| observed.last_status(it))
+}
+
+fn is_nearly_all(held: u64, all: u64) -> bool {
+    all.saturating_sub(held) <= MISSING_MAX + all / 100
 }
 
 fn has_joined(
@@ -61,7 +114,7 @@ fn has_joined(
     }
 }
 
-/// Whether the primary of a member has the records of the hub, except for the latest few.
+/// Whether a member has the records of the hub, except for the latest few.
 fn has_caught_up(
     fleet: &Fleet,
     member: &GroupState<'_>,
@@ -76,7 +129,10 @@ fn has_caught_up(
     let (Some(held), Some(all)) = (records(member), records(hub)) else {
         return false;
     };
-    all.saturating_sub(held) <= MISSING_MAX + all / 100
+    let least = readers(member, observed)
+        .map(total_records)
+        .fold(held, u64::min);
+    is_nearly_all(least, all)
 }
 
 /// Whether the primary of a member has ever received writes of others.

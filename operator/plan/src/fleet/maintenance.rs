@@ -10,8 +10,9 @@ use std::borrow::Cow;
 
 use tandem_api::InstanceName;
 
+use super::drain::client_drain;
 use super::rw;
-use super::services::{client_drain, fallback_master};
+use super::services::fallback_master;
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::group::has_merged;

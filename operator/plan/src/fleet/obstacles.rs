@@ -3,6 +3,7 @@
 use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 
 use super::status_input::StatusInput;
+use super::sync_mode;
 use crate::obstacle::{Obstacle, ObstacleKind};
 
 /// Maximum length of a condition's message in bytes. The CRD rejects a status with a longer one.
@@ -17,6 +18,7 @@ pub(super) fn add_obstacles(
 ) -> Vec<Condition> {
     let mut reported = compaction_stalls(input);
     reported.extend(differing_copies(input));
+    reported.extend(sync_mode::obstacle(input.fleet));
     let mut obstacles: Vec<&Obstacle> = input.observed.obstacles.iter().chain(&reported).collect();
     obstacles.sort_by_key(|obstacle| (obstacle.kind, &obstacle.message));
     let condition = |kind: &str, status, reason: &str, message: String| {

@@ -7,19 +7,21 @@ use tandem_api::condition::Condition;
 use tandem_api::{InstanceName, ServiceName};
 
 use super::archive;
+use super::drain::{ClientDrain, client_drain};
 use super::joining::hold_back_clients;
 use super::maintenance::{mark_fenced, unknown_fences};
-use super::relocation;
+use super::moves;
 use super::rollout::Rollout;
 use super::rollout::plan_rollout;
 use super::rw;
-use super::services::{ClientDrain, client_drain, plan_services, service_events};
+use super::services::{plan_services, service_events};
 use super::specification::Fleet;
 use super::state::{GroupState, StepDown, StepDownAction, decide_groups};
 use super::status::build;
 use super::status_input::StatusInput;
 use super::steps::{FleetActions, GroupSteps, plan_group, resyncs_from_peer};
 use super::switchovers::{RequestOutcomes, answer_requests, plan_switchovers};
+use super::sync_mode;
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::events::{Event, Reason};
@@ -90,6 +92,7 @@ fn plan_fleet(
             let earlier = state.decision.earlier_failovers.iter();
             events.extend(earlier.map(|it| failover_event(fleet, state, it, observed, now_ms)));
             events.extend(claim_event(fleet, state, observed, now_ms));
+            events.extend(sync_mode::warning(fleet, state));
         }
         events.extend(answers.events);
         events.extend(service_events(fleet, &services, observed));
@@ -150,7 +153,7 @@ fn next_replacement(
     if groups.iter().any(|group| group.decision.claim.is_some()) {
         None
     } else if rollout.outdated.is_empty() {
-        relocation::of_exposed(fleet, groups, observed, now_ms)
+        moves::of_exposed(fleet, groups, observed, now_ms)
     } else {
         rollout.replace.clone()
     }

@@ -13,8 +13,8 @@
 use tandem_api::InstanceName;
 use tandem_api::instances::RwTargets;
 
+use super::drain::client_drain;
 use super::health::health_problems;
-use super::services::client_drain;
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::detection::Cause;

@@ -10,7 +10,7 @@ use tandem_api::instances::RwTargets;
 use tandem_api::{InstanceName, ServiceName};
 use tandem_proto::status::InstanceStatus;
 
-use super::rw::{self, ROUTE_PROPAGATION_MS, follows_term, has_failed_to_take};
+use super::rw::{self, follows_term, has_failed_to_take};
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::detection::Testimony;
@@ -374,7 +374,7 @@ pub(super) fn fallback_master<'g>(
 }
 
 /// Returns all such primaries, beginning with the next group.
-fn fallback_masters<'g>(
+pub(super) fn fallback_masters<'g>(
     fleet: &Fleet,
     groups: &'g [GroupState<'_>],
     index: usize,
@@ -395,72 +395,6 @@ fn may_write(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
     observed
         .fresh_status(name, &fleet.timing)
         .is_some_and(accepts_writes)
-}
-
-/// Time in which a disconnected client returns if its node still routes it to the same instance.
-const RECONNECT_MS: u64 = 500;
-/// Time after which a terminating pod stops waiting for slow nodes, because it is about to be killed.
-const TERMINATING_MS: u64 = ROUTE_PROPAGATION_MS + 300;
-
-/// Progress of moving the clients away from a primary that steps down. It accepts their writes until they are gone.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ClientDrain {
-    /// A Service routes to it, or did until just now.
-    Routed,
-    /// Clients are connected or have reconnected, so a node still routes to it.
-    Connected,
-    /// The clients have left, or no other master can take them.
-    Done,
-}
-
-impl ClientDrain {
-    /// Returns why the change of roles has to wait, if it does.
-    pub(super) fn wait_reason(self) -> Option<&'static str> {
-        match self {
-            Self::Routed => Some("its clients are moved to the other master first"),
-            Self::Connected => {
-                Some("a node still routes clients to it, and it still accepts their writes")
-            }
-            Self::Done => None,
-        }
-    }
-}
-
-/// Returns how far the primary of the group at `index` is drained of clients.
-pub(super) fn client_drain(
-    fleet: &Fleet,
-    groups: &[GroupState<'_>],
-    index: usize,
-    observed: &Observed,
-) -> ClientDrain {
-    let group = groups.get(index);
-    let primary = group.and_then(|group| group.decision.state.serving());
-    let seen = primary.and_then(|primary| observed.instances.get(primary));
-    let has_port = seen.is_some_and(|seen| seen.last_status().is_some_and(|it| it.rw.is_some()));
-    if has_port && primary == rw::routed(fleet, observed) {
-        // If no other master can take them, they stay until a replica is promoted.
-        let mut able = fallback_masters(fleet, groups, index, observed);
-        return match able.find(|peer| !has_failed_to_take(peer, observed)) {
-            Some(_) => ClientDrain::Routed,
-            None => ClientDrain::Done,
-        };
-    }
-    let left_ms = primary.and_then(|primary| observed.since_routed_ms.get(primary));
-    let (Some(seen), Some(left_ms)) = (seen, left_ms) else {
-        return ClientDrain::Done;
-    };
-    if fallback_master(fleet, groups, index, None, observed).is_none() {
-        return ClientDrain::Done;
-    }
-    if *left_ms < ROUTE_PROPAGATION_MS {
-        return ClientDrain::Routed;
-    }
-    let status = seen.fresh_status(&fleet.timing);
-    let is_ending = seen.placement.terminating && *left_ms >= TERMINATING_MS;
-    match status.and_then(|status| status.clients_gone_ms) {
-        Some(gone_ms) if gone_ms < RECONNECT_MS && !is_ending => ClientDrain::Connected,
-        _ => ClientDrain::Done,
-    }
 }
 
 /// Whether an old primary still accepts writes during a promotion. Its clients stay until the promotion is complete.

@@ -116,6 +116,7 @@ impl Topology {
             timing,
             services,
             rw_targets,
+            is_async_by_default: false,
             budgets: spec.pdb,
             network_policy: spec.network_policy.clone(),
             common_metadata: spec.common_metadata.clone(),

@@ -157,6 +157,8 @@ pub struct Fleet {
     pub services: BTreeMap<String, Service>,
     /// Whether the runtime widens the one planned target of `-rw` to all instances of its group.
     pub rw_targets: RwTargets,
+    /// Whether the mode is not specified, and would be Quorum with more replicas.
+    pub is_async_by_default: bool,
     /// Settings of the disruption budgets.
     pub budgets: Budgets,
     /// Settings of the network policies.

@@ -65,7 +65,9 @@ pub(super) struct StepDown {
 pub(super) enum StepDownAction {
     /// Move its clients to another master.
     MoveClients,
-    /// Wait.
+    /// Wait, and go on taking clients, including those of other groups.
+    KeepClients(Waiting),
+    /// Wait, while its clients move.
     Wait(Waiting),
     /// Switch over.
     SwitchOver(Box<Decision>),
@@ -97,10 +99,14 @@ impl GroupState<'_> {
 
     /// Applies the decision of a later planning stage that the primary steps down.
     pub(super) fn step_down(&mut self, step_down: StepDown) {
-        self.step_down_cause = Some(step_down.cause);
+        if !matches!(step_down.next, StepDownAction::KeepClients(_)) {
+            self.step_down_cause = Some(step_down.cause);
+        }
         match step_down.next {
             StepDownAction::MoveClients => {}
-            StepDownAction::Wait(waiting) => self.decision.waits_for.push(waiting),
+            StepDownAction::KeepClients(waiting) | StepDownAction::Wait(waiting) => {
+                self.decision.waits_for.push(waiting);
+            }
             StepDownAction::SwitchOver(decision) => self.decision = *decision,
             StepDownAction::Blocked(waiting, blocked) => {
                 self.decision.waits_for.push(waiting);

@@ -7,12 +7,15 @@ use tandem_api::{GroupName, InstanceName};
 use tandem_proto::Epoch;
 use tandem_proto::status::InstanceStatus;
 
+use super::archive::is_restoring;
+use super::drain::{awaits_turn, client_drain};
 use super::health::health_problems;
+use super::moves;
 use super::phrases;
 use super::resync::{NoResync, resync};
 use super::rollout::Rollout;
-use super::services::client_drain;
 use super::specification::Fleet;
+use super::spreading;
 use super::state::{GroupState, StepDown, StepDownAction};
 use crate::detection::Cause;
 use crate::election::Candidate;
@@ -315,9 +318,12 @@ fn candidates(
         } else if matches!(wanted.cause, Cause::Surplus) && name.ordinal() > group.spec.replicas {
             Some("will be removed too".into())
         } else if let Cause::Together { node } = &wanted.cause {
-            let is_on_free_node =
-                placement.is_some_and(|placement| is_on_free_node(placement, &taken));
-            (!is_on_free_node).then(|| format!("does not run on another node than {node}"))
+            let assigned = holder.and_then(|it| spreading::better_node(it, &observed.shard_groups));
+            let is_better = placement.is_some_and(|it| {
+                is_on_free_node(it, &taken)
+                    && (assigned.is_none() || it.node.as_deref() == assigned)
+            });
+            (!is_better).then(|| format!("does not run on a better node than {node}"))
         } else {
             None
         };
@@ -370,7 +376,10 @@ fn plan_step_down(
                 State::Opening { .. } | State::Electing { .. }
             )
     });
-    let next = if is_elsewhere || state.decision.disruptive.is_some() {
+    let next = if awaits_turn(fleet, groups, index, observed, clock.now_ms) {
+        let why = format!("{} changes its master first", phrases::another(fleet));
+        StepDownAction::KeepClients(Waiting::new(what, why))
+    } else if is_elsewhere || state.decision.disruptive.is_some() {
         let why = format!("{} is changing its master", phrases::another(fleet));
         StepDownAction::Wait(Waiting::new(what, why))
     } else {
@@ -443,11 +452,15 @@ fn step_down_cause(
     if is_surplus {
         return is_healthy().then_some(Cause::Surplus);
     }
-    // A rollout moves primaries itself, so spreading waits until it ends.
-    if !rollout.outdated.is_empty() {
+    // A rollout moves primaries itself, and a switchover could cancel a move. So spreading waits for both.
+    if !rollout.outdated.is_empty() || moves::under_way(groups).is_some() {
         return None;
     }
-    let node = shared_node(fleet, groups, index, observed, clock)?;
+    let node = if spreading::is_due(state, observed, clock) && !is_restoring(observed) {
+        placement.node.as_deref()?
+    } else {
+        shared_node(fleet, groups, index, observed, clock)?
+    };
     is_healthy().then(|| Cause::Together { node: node.into() })
 }
 

@@ -2,7 +2,7 @@
 
 use tandem_api::condition::rfc3339;
 use tandem_api::instances::RestoreFrom;
-use tandem_api::instances::{ArchivePeriod, BackupStatus, Verify};
+use tandem_api::instances::{ArchivePeriod, BackupStatus, Tls, Verify};
 use tandem_api::sharded_cluster::{Balance, MoveStatus, ShardSummary, ShardedClusterStatus};
 use tandem_api::{Condition, ConditionStatus};
 use tandem_proto::shards::{ArrivalPhase, Map};
@@ -67,18 +67,22 @@ pub fn status(
     for kind in ["Writable", "Redundant"] {
         conditions.push(condition(kind, of_all(wanted, plan, seen, kind)));
     }
-    let of_backups = [
+    let of_first = [
         BackupStatus::CONDITION,
         Verify::CONDITION,
         ArchivePeriod::CONDITION,
+        "QuorumMode",
     ]
     .into_iter();
-    let of_backups = of_backups.filter_map(|kind| seen.get(&0)?.condition(kind));
-    conditions.extend(of_backups.map(|it| Condition {
+    let of_first = of_first.filter_map(|kind| seen.get(&0)?.condition(kind));
+    conditions.extend(of_first.map(|it| Condition {
         observed_generation: wanted.generation,
         ..it.clone()
     }));
     conditions.extend(restored(wanted, seen).map(|it| condition(RestoreFrom::CONDITION, it)));
+    for kind in [Tls::CONDITION, Tls::CERTIFICATE_CONDITION] {
+        conditions.extend(of_tls(seen, kind).map(|it| condition(kind, it)));
+    }
     ShardedClusterStatus {
         conditions,
         observed_generation: wanted.generation,
@@ -266,6 +270,19 @@ fn restored<'a>(wanted: &Sharding, seen: &'a SeenShards) -> Option<Verdict<'a>> 
         let name = wanted.shard_name(number);
         (false, &worst.reason, format!("{name}: {}", worst.message))
     })
+}
+
+/// Returns the verdict on TLS of the shard that is furthest behind.
+fn of_tls<'a>(seen: &'a SeenShards, kind: &str) -> Option<Verdict<'a>> {
+    let all = seen.values().filter_map(|it| it.condition(kind));
+    let last = all.min_by_key(|it| match it.reason.as_str() {
+        Tls::PREPARING => 0,
+        Tls::ROLLING_OUT => 1,
+        _ if it.status == ConditionStatus::True => 3,
+        _ => 2,
+    })?;
+    let holds = last.status == ConditionStatus::True;
+    Some((holds, &last.reason, last.message.clone()))
 }
 
 /// Returns the verdict of the first shard, which has the gateway, if another cluster is the writer.

@@ -23,6 +23,7 @@ mod messages;
 mod obstacles;
 mod pair;
 mod placement;
+mod planned;
 mod promotion_timeout;
 mod redundancy;
 mod repair;

@@ -60,6 +60,8 @@ struct Fixture<S> {
     #[serde(default)]
     since_routed_ms: BTreeMap<InstanceName, u64>,
     #[serde(default)]
+    since_slot_routed_ms: BTreeMap<InstanceName, u64>,
+    #[serde(default)]
     obstacles: Vec<Obstacle>,
     /// Nodes with room for slot `a`, each with its zone.
     #[serde(default)]
@@ -310,6 +312,7 @@ fn plan_for<K: Kind, S>(
         requests: fixture.requests,
         retained: fixture.retained,
         since_routed_ms: fixture.since_routed_ms,
+        since_slot_routed_ms: fixture.since_slot_routed_ms,
         obstacles: fixture.obstacles,
     };
     edit(&mut observed);
@@ -409,6 +412,7 @@ fn observation(name: &InstanceName, fixture: InstanceFixture) -> InstanceObserva
             ..Allowance::default()
         },
         unsynced_ms: fixture.unsynced,
+        full_ms: u64::from(fixture.volume_full) * fixture.running,
         predates_operator: fixture.predates_operator,
         busy: fixture.busy.as_deref().map(key),
         placement: fixture.placement.clone(),

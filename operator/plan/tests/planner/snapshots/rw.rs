@@ -232,3 +232,19 @@ fn a_move_waits_for_a_silent_voter_that_may_have_been_elected() {
         assert_eq!(waits(false), waits_after_failure);
     }
 }
+
+#[test]
+fn the_service_of_a_slot_is_drained_even_if_rw_cannot_move() {
+    let steps_after = |left_ms: u64, gone_ms: u64| {
+        let head = format!(
+            "attempts: {{'hand over -rw: dm-b-0': {{age_ms: 900, failures: 1, error: behind}}}}
+since_slot_routed_ms: {{dm-a-0: {left_ms}}}"
+        );
+        let primary = format!("{HOLDS}{LEAVING}, clients_gone: {gone_ms}");
+        steps(&world(&head, [&primary, FORWARDS, FORWARDS, FORWARDS]))
+    };
+    assert_eq!(steps_after(900, 0), [""; 0]);
+    assert_eq!(steps_after(1200, 0), ["disconnect dm-a-0"]);
+    assert_eq!(steps_after(1700, 500), [SWITCHOVER]);
+    assert_eq!(steps_after(10_000, 0), [SWITCHOVER]);
+}
