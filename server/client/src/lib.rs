@@ -11,6 +11,7 @@ mod connection;
 mod pipeline;
 pub mod tls;
 pub mod url;
+pub mod validity;
 
 pub use connection::{Connection, Error, Stream, connect};
 pub use pipeline::Pipeline;

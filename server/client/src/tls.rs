@@ -133,31 +133,11 @@ impl Trust {
 
     /// Whether the CAs have signed the own certificate, as among the instances of a deployment.
     fn is_mutual(&self) -> bool {
-        let own = self.own.as_ref().and_then(|(chain, _)| chain.split_first());
-        let Some((own, rest)) = own.filter(|_| !self.is_public) else {
+        let Some((chain, _)) = &self.own else {
             return false;
         };
-        let (now, algorithms) = (
-            UnixTime::now(),
-            default_provider().signature_verification_algorithms,
-        );
-        let as_server = ParsedCertificate::try_from(own).and_then(|own| {
-            verify_server_cert_signed_by_trust_anchor(
-                &own,
-                &self.authorities,
-                rest,
-                now,
-                algorithms.all,
-            )
-        });
-        let as_client = WebPkiClientVerifier::builder_with_provider(
-            Arc::new(self.authorities.clone()),
-            Arc::new(default_provider()),
-        );
-        as_server.is_ok()
-            || as_client
-                .build()
-                .is_ok_and(|it| it.verify_client_cert(own, rest, now).is_ok())
+        let is_valid = |usage| verify(chain, &self.authorities, usage).is_ok();
+        !self.is_public && (is_valid(Usage::Server) || is_valid(Usage::Client))
     }
 
     /// Starts a session to which a password may be sent. The caller sets the deadline.
@@ -200,6 +180,42 @@ impl Trust {
             }
         }
         Ok(session)
+    }
+}
+
+/// The side of a connection that presents a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Usage {
+    /// The side that accepts.
+    Server,
+    /// The side that dials.
+    Client,
+}
+
+/// Checks a chain as a peer with these `authorities` would now, except for its name.
+pub fn verify(
+    chain: &[CertificateDer<'_>],
+    authorities: &RootCertStore,
+    usage: Usage,
+) -> Result<(), rustls::Error> {
+    let (own, rest) = chain
+        .split_first()
+        .ok_or(rustls::Error::NoCertificatesPresented)?;
+    let provider = Arc::new(default_provider());
+    let now = UnixTime::now();
+    match usage {
+        Usage::Server => {
+            let own = ParsedCertificate::try_from(own)?;
+            let algorithms = provider.signature_verification_algorithms.all;
+            verify_server_cert_signed_by_trust_anchor(&own, authorities, rest, now, algorithms)
+        }
+        Usage::Client => {
+            let authorities = Arc::new(authorities.clone());
+            let verifier =
+                WebPkiClientVerifier::builder_with_provider(authorities, provider).build();
+            let verifier = verifier.map_err(|error| rustls::Error::General(error.to_string()))?;
+            verifier.verify_client_cert(own, rest, now).map(drop)
+        }
     }
 }
 

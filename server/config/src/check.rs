@@ -162,6 +162,8 @@ fn check_tls(config: &Config) -> Result<(), Contradiction> {
         "tls-port"
     } else if config.tls_replication {
         "tls-replication"
+    } else if config.tls_allow_plaintext {
+        "tls-allow-plaintext"
     } else {
         return Ok(());
     };

@@ -41,6 +41,8 @@ pub struct Config {
     pub tls_auth_clients: AuthClients,
     /// Whether links use TLS.
     pub tls_replication: bool,
+    /// Whether the ports with TLS, and the link port, accept connections both with and without it.
+    pub tls_allow_plaintext: bool,
     /// Addresses to listen on.
     pub bind: Vec<BindAddress>,
     /// Path of a Unix socket for clients.
@@ -282,6 +284,7 @@ impl Default for Config {
             tls_ca_cert_file: None,
             tls_auth_clients: AuthClients::Yes,
             tls_replication: false,
+            tls_allow_plaintext: false,
             bind: vec![
                 BindAddress {
                     ip: Ipv4Addr::LOCALHOST.into(),

@@ -298,6 +298,7 @@ fn unusual() -> Config {
         double-master-ip ::2\ndouble-master-port 7002\ndouble-master-server-id 126\n\
         requirepass-previous p\nlink-secret s\nlink-secret-previous r\nprotected-mode no\n\
         duplication-port 9122\nduplication-enabled no\ncluster-enabled yes\nlink-allow-cleartext yes\n\
+        tls-allow-plaintext yes\n\
         cluster-emulation seed 6379\n\
         conflict-journal-entries 5\nconflict-journal-values no\n\
         write-throttling 1K*delay*5\nwrite-throttling-by-size 1K*delay*5\nread-throttling 1K*delay*5\n\

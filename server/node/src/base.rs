@@ -8,6 +8,7 @@ pub(crate) mod live;
 pub(crate) mod log_limiter;
 pub mod machine;
 pub(crate) mod memory;
+pub(crate) mod plaintext;
 pub mod publication;
 pub mod random;
 pub(crate) mod tasks;

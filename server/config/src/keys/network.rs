@@ -56,6 +56,13 @@ pub(super) static KEYS: &[Key] = &[
         |c| show::yes_no(c.tls_replication)
     ),
     key!(
+        "tls-allow-plaintext",
+        AtRunTime,
+        One,
+        |c, v| c.tls_allow_plaintext = value::flag(v)?,
+        |c| show::yes_no(c.tls_allow_plaintext)
+    ),
+    key!(
         "bind",
         AtStart,
         Words,

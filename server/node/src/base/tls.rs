@@ -3,6 +3,7 @@
 //! The files are read again while the server runs, so that renewed certificates need no restart.
 //! Invalid files are ignored with a warning.
 
+use super::plaintext::PlaintextClients;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -10,6 +11,7 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_client::tls::{InvalidIdentity, client_config};
+use tandem_client::validity::Validity;
 use tandem_config::{AuthClients, Config};
 use tandem_lock::{Mutex, RwLock, order};
 
@@ -44,6 +46,7 @@ pub(crate) struct Tls {
     current: RwLock<Option<Arc<Identity>>, order::Innermost>,
     /// Error of the last attempt to load the files.
     problem: Mutex<Option<String>>,
+    pub(crate) plaintext: Arc<PlaintextClients>,
 }
 
 /// TLS settings for connections.
@@ -54,6 +57,8 @@ pub(crate) struct Identity {
     pub(crate) clients: Arc<ServerConfig>,
     /// For links; `None` without a CA certificate, which is needed to verify the other side.
     pub(crate) links: Option<LinkTls>,
+    /// Dates of the certificate, or of its CA if that expires first.
+    pub(crate) validity: Option<Validity>,
 }
 
 /// TLS settings of links, for the two sides.
@@ -174,11 +179,14 @@ impl Identity {
             path: config.tls_key_file.clone().unwrap_or_default(),
             expected: "private key",
         })?;
+        let authorities = match &files.authorities {
+            Some(text) => certificates(AUTHORITIES_KEY, config.tls_ca_cert_file.as_ref(), text)?,
+            None => Vec::new(),
+        };
+        let validity = Validity::of(&chain, &authorities);
         let mut roots = RootCertStore::empty();
-        if let Some(text) = &files.authorities {
-            for one in certificates(AUTHORITIES_KEY, config.tls_ca_cert_file.as_ref(), text)? {
-                roots.add(one).map_err(|error| rejected(&error))?;
-            }
+        for one in authorities {
+            roots.add(one).map_err(|error| rejected(&error))?;
         }
         let roots = Arc::new(roots);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -215,6 +223,7 @@ impl Identity {
         Ok(Self {
             clients: accepting(files.clients)?,
             links,
+            validity,
             files,
         })
     }

@@ -143,8 +143,11 @@ impl Caller {
         if let Some(connection) = self.connection.as_mut().filter(|one| one.is_open()) {
             return connection.call(args, timeout).await;
         }
-        // Use TLS if the plaintext port is disabled.
-        let is_encrypted = instance.config.read().port == 0;
+        // While TLS is being turned on, the other instance is known to offer it only once the links use it.
+        let is_encrypted = {
+            let config = instance.config.read();
+            config.port == 0 && (config.tls_replication || !config.tls_allow_plaintext)
+        };
         let Target { host, port } = &self.target;
         let socket = socket::dial(instance, host, *port, is_encrypted).await?;
         let password = self

@@ -1,6 +1,7 @@
 //! Sockets between instances, with or without TLS. With TLS, both sides have certificates.
 
 use super::state::Instance;
+use crate::base::plaintext::opens_with_handshake;
 use crate::base::tls::LinkTls;
 use std::io;
 use tokio::net::TcpStream;
@@ -25,13 +26,20 @@ fn failed(error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), text)
 }
 
-/// Accepts a connection from another instance.
+/// Accepts a connection from another instance. With `tls-allow-plaintext`, that instance chooses whether it is
+/// encrypted. The caller sets the deadline.
 pub async fn accept(
     instance: &Instance,
     socket: TcpStream,
     is_encrypted: bool,
 ) -> io::Result<Socket> {
     socket.set_nodelay(true)?;
+    let accepts_both = instance.config.read().tls_allow_plaintext;
+    let is_encrypted = if accepts_both {
+        opens_with_handshake(&socket).await?
+    } else {
+        is_encrypted
+    };
     if !is_encrypted {
         return Ok(Either::Left(socket));
     }

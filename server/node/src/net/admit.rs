@@ -1,7 +1,7 @@
 //! Turns an accepted socket into a connection, or refuses it.
 
 use super::connection::Connection;
-use super::socket::ClientSocket;
+use super::socket::{ClientSocket, TlsOffer};
 use crate::base::inbox::{Entrance, Inbox, ListenerKind};
 use crate::base::listener::keep_alive;
 use crate::state::clients::Address;
@@ -37,15 +37,19 @@ pub(super) fn admit(
         keep_alive(&socket, server.keepalive()).ok()?;
         (socket.peer_addr().ok()?, socket.local_addr().ok())
     };
+    let accepts_plaintext = !is_encrypted || server.instance.config.read().tls_allow_plaintext;
     if server.denies(peer.ip()) {
-        if !is_encrypted {
+        if accepts_plaintext {
             refuse_denied(socket);
         }
         return None;
     }
     let tls = if is_encrypted {
         // There is no identity if TLS was disabled after the start.
-        Some(Arc::clone(&server.instance.tls.current()?.clients))
+        Some(TlsOffer {
+            config: Arc::clone(&server.instance.tls.current()?.clients),
+            plaintext: accepts_plaintext.then(|| Arc::clone(&server.instance.tls.plaintext)),
+        })
     } else {
         None
     };
@@ -55,7 +59,7 @@ pub(super) fn admit(
         descriptor: socket.as_raw_fd(),
     };
     let Some(mut session) = Session::admit(server, address, inbox, index) else {
-        if !is_encrypted {
+        if accepts_plaintext {
             refuse_full(socket);
         }
         return None;

@@ -1,6 +1,7 @@
 //! The socket of a client, with or without TLS. Both behave alike: a short read means that there is
 //! no more input, and written bytes are sent by the next flush at the latest.
 
+use crate::base::plaintext::{OPENING_BYTES, PlaintextClient, PlaintextClients, is_handshake};
 use crate::instance::socket::Socket;
 use mio::net::TcpStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -15,55 +16,49 @@ use tokio_rustls::TlsAcceptor;
 const LINGER_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
-pub(crate) enum ClientSocket {
-    /// Without TLS.
-    Clear(TcpStream),
-    /// With TLS.
-    Encrypted(Box<Encrypted>),
+pub(crate) struct ClientSocket {
+    socket: TcpStream,
+    tls: Option<Box<Encrypted>>,
+    /// Set if the client has declined TLS.
+    counted: Option<PlaintextClient>,
 }
 
-/// A socket and its TLS session.
+/// The TLS settings of a port.
 #[derive(Debug)]
-pub(crate) struct Encrypted {
-    socket: TcpStream,
+pub(crate) struct TlsOffer {
+    pub(crate) config: Arc<ServerConfig>,
+    /// Set while the client may decline TLS, which it does with its first bytes.
+    pub(crate) plaintext: Option<Arc<PlaintextClients>>,
+}
+
+/// A TLS session.
+#[derive(Debug)]
+struct Encrypted {
     session: ServerConnection,
-    config: Arc<ServerConfig>,
+    offer: TlsOffer,
 }
 
 impl ClientSocket {
-    /// Creates a socket. `tls` is set for TLS.
-    pub(crate) fn new(socket: TcpStream, tls: Option<Arc<ServerConfig>>) -> io::Result<Self> {
-        Ok(match tls {
-            None => Self::Clear(socket),
-            Some(config) => {
-                let session =
-                    ServerConnection::new(Arc::clone(&config)).map_err(io::Error::other)?;
-                Self::Encrypted(Box::new(Encrypted {
-                    socket,
-                    session,
-                    config,
-                }))
-            }
+    /// Creates a socket. `offer` is set on a port with TLS.
+    pub(crate) fn new(socket: TcpStream, offer: Option<TlsOffer>) -> io::Result<Self> {
+        Ok(Self {
+            socket,
+            tls: offer.map(Encrypted::new).transpose()?.map(Box::new),
+            counted: None,
         })
     }
 
     /// Returns the socket for the event loop.
     pub(crate) fn source(&mut self) -> &mut TcpStream {
-        match self {
-            Self::Clear(socket) => socket,
-            Self::Encrypted(tls) => &mut tls.socket,
-        }
+        &mut self.socket
     }
 
     /// Closes the socket without a reset, which would discard replies that the client has not received: closes the
     /// direction of the replies, and skips requests until the client closes too.
     pub(crate) async fn linger(self) -> io::Result<()> {
-        let socket = match self {
-            Self::Clear(socket) => socket,
-            Self::Encrypted(tls) => tls.socket,
-        };
-        socket.shutdown(Shutdown::Write)?;
-        let mut socket = tokio::net::TcpStream::from_std(socket.into())?;
+        drop(self.counted);
+        self.socket.shutdown(Shutdown::Write)?;
+        let mut socket = tokio::net::TcpStream::from_std(self.socket.into())?;
         let mut sink = tokio::io::sink();
         let skipped = tokio::io::copy(&mut socket, &mut sink);
         tokio::time::timeout(LINGER_MAX, skipped).await?.map(drop)
@@ -71,53 +66,60 @@ impl ClientSocket {
 
     /// Continues the connection in the current runtime.
     pub(crate) async fn into_async(self) -> io::Result<Socket> {
-        let adopt = |socket: TcpStream| tokio::net::TcpStream::from_std(socket.into());
-        match self {
-            Self::Clear(socket) => Ok(Socket::Left(adopt(socket)?)),
-            Self::Encrypted(tls) => {
-                let Encrypted {
-                    socket,
-                    session,
-                    config,
-                } = *tls;
-                // The established session takes the place of a new one, so there is no second handshake.
-                let resume = |new: &mut ServerConnection| *new = session;
-                let stream = TlsAcceptor::from(config).accept_with(adopt(socket)?, resume);
-                Ok(Socket::Right(stream.await?.into()))
-            }
-        }
+        let socket = tokio::net::TcpStream::from_std(self.socket.into())?;
+        let Some(tls) = self.tls else {
+            return Ok(Socket::Left(socket));
+        };
+        let Encrypted { session, offer } = *tls;
+        // The established session takes the place of a new one, so there is no second handshake.
+        let resume = |new: &mut ServerConnection| *new = session;
+        let stream = TlsAcceptor::from(offer.config).accept_with(socket, resume);
+        Ok(Socket::Right(stream.await?.into()))
     }
 
     /// Closes the TLS session, if the socket can send the message at once.
     pub(crate) fn end(&mut self) {
-        if let Self::Encrypted(tls) = self {
+        if let Some(tls) = &mut self.tls
+            && tls.offer.plaintext.is_none()
+        {
             tls.session.send_close_notify();
-            drop(tls.push());
+            drop(tls.push(&mut self.socket));
         }
     }
 }
 
 impl Read for ClientSocket {
     fn read(&mut self, space: &mut [u8]) -> io::Result<usize> {
-        match self {
-            Self::Clear(socket) => socket.read(space),
-            Self::Encrypted(tls) => tls.read(space),
+        let Some(tls) = &mut self.tls else {
+            return self.socket.read(space);
+        };
+        if let Some(clients) = &tls.offer.plaintext {
+            let mut opening = [0; OPENING_BYTES];
+            let count = self.socket.peek(&mut opening)?;
+            if !is_handshake(&opening[..count]) {
+                // The health check of a load balancer sends nothing.
+                self.counted = (count > 0).then(|| clients.enter());
+                self.tls = None;
+                return self.socket.read(space);
+            }
+            tls.offer.plaintext = None;
         }
+        tls.read(&mut self.socket, space)
     }
 }
 
 impl Write for ClientSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        match self {
-            Self::Clear(socket) => socket.write(bytes),
-            Self::Encrypted(tls) => tls.write(bytes),
+        match &mut self.tls {
+            None => self.socket.write(bytes),
+            Some(tls) => tls.write(&mut self.socket, bytes),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        match self {
-            Self::Clear(_) => Ok(()),
-            Self::Encrypted(tls) => tls.push(),
+        match &mut self.tls {
+            None => Ok(()),
+            Some(tls) => tls.push(&mut self.socket),
         }
     }
 }
@@ -133,14 +135,19 @@ fn would_block<T>(result: &io::Result<T>) -> bool {
 }
 
 impl Encrypted {
-    fn read(&mut self, space: &mut [u8]) -> io::Result<usize> {
+    fn new(offer: TlsOffer) -> io::Result<Self> {
+        let session = ServerConnection::new(Arc::clone(&offer.config)).map_err(io::Error::other)?;
+        Ok(Self { session, offer })
+    }
+
+    fn read(&mut self, socket: &mut TcpStream, space: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
         while filled < space.len() {
             match self.session.reader().read(&mut space[filled..]) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    let received = self.session.read_tls(&mut self.socket);
+                    let received = self.session.read_tls(socket);
                     if would_block(&received) && filled > 0 {
                         break;
                     }
@@ -149,7 +156,7 @@ impl Encrypted {
                     }
                     if let Err(error) = self.session.process_new_packets() {
                         // Sends the TLS alert with the reason.
-                        drop(self.push());
+                        drop(self.push(socket));
                         return Err(io::Error::new(io::ErrorKind::InvalidData, error));
                     }
                 }
@@ -161,10 +168,10 @@ impl Encrypted {
         Ok(filled)
     }
 
-    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        self.push()?;
+    fn write(&mut self, socket: &mut TcpStream, bytes: &[u8]) -> io::Result<usize> {
+        self.push(socket)?;
         let count = self.session.writer().write(bytes)?;
-        let pushed = self.push();
+        let pushed = self.push(socket);
         if count == 0 {
             return Err(io::ErrorKind::WouldBlock.into());
         }
@@ -175,9 +182,9 @@ impl Encrypted {
     }
 
     /// Writes encrypted bytes to the socket.
-    fn push(&mut self) -> io::Result<()> {
+    fn push(&mut self, socket: &mut TcpStream) -> io::Result<()> {
         while self.session.wants_write() {
-            self.session.write_tls(&mut self.socket)?;
+            self.session.write_tls(socket)?;
         }
         Ok(())
     }

@@ -47,10 +47,18 @@ pub(crate) struct Shard {
 pub(crate) struct Topology {
     shards: Vec<Shard>,
     epoch: u64,
-    /// Whether clients have to use TLS.
-    is_encrypted: bool,
+    /// The fields of `CLUSTER SHARDS` that have the port.
+    port_names: &'static [&'static str],
     /// Replication offset of this instance.
     offset: u64,
+}
+
+fn port_names(config: &tandem_config::Config) -> &'static [&'static str] {
+    match config.port {
+        0 if config.tls_allow_plaintext => &["port", "tls-port"],
+        0 => &["tls-port"],
+        _ => &["port"],
+    }
 }
 
 impl Topology {
@@ -93,11 +101,11 @@ impl Topology {
                 is_down: roster.is_down || (is_own && is_cut_off(server)),
             })
         });
-        let is_encrypted = instance.config.read().port == 0;
+        let port_names = port_names(&instance.config.read());
         Self {
             shards: shards.collect(),
             epoch: map.epoch,
-            is_encrypted,
+            port_names,
             offset: super::info::offset(server),
         }
     }
@@ -124,7 +132,7 @@ impl Topology {
         Self {
             shards: Vec::from_iter(shard),
             epoch: 0,
-            is_encrypted: config.port == 0,
+            port_names: port_names(&config),
             offset,
         }
     }
@@ -246,16 +254,13 @@ impl Topology {
     fn write_node(&self, node: &Node, reply: &mut Reply<'_>) {
         let (host, hostname) = (node.address.host.as_str(), node.hostname());
         let role = if node.is_master { "master" } else { "replica" };
-        let port_name = if self.is_encrypted {
-            "tls-port"
-        } else {
-            "port"
-        };
-        reply.map(7 + usize::from(hostname.is_some()));
+        reply.map(6 + self.port_names.len() + usize::from(hostname.is_some()));
         reply.bulk(b"id");
         reply.bulk(&node.id);
-        reply.bulk(port_name.as_bytes());
-        reply.integer(node.address.port.into());
+        for name in self.port_names {
+            reply.bulk(name.as_bytes());
+            reply.integer(node.address.port.into());
+        }
         let texts = [("ip", host), ("endpoint", host)].into_iter();
         let texts = texts.chain(hostname.map(|name| ("hostname", name)));
         for (name, text) in texts.chain([("role", role)]) {

@@ -7,6 +7,7 @@ use crate::auth::unauthenticated::ConnectionLimiter;
 use crate::base::listener::keep_alive;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::uptime_ms;
+use crate::base::plaintext::opens_with_handshake;
 use crate::base::tasks::boxed;
 use crate::state::server::Server;
 use crate::state::session::refuse_denied;
@@ -96,7 +97,11 @@ async fn serve(
     socket.set_nodelay(true)?;
     keep_alive(&socket, server.keepalive())?;
     let (peer, local) = (socket.peer_addr()?, socket.local_addr()?.ip());
-    let socket: Box<dyn Stream> = if is_encrypted(&server) {
+    let offers_tls = is_encrypted(&server);
+    let accepts_both = offers_tls && server.instance.config.read().tls_allow_plaintext;
+    let declines_tls = accepts_both && !opens_with_handshake(&socket).await?;
+    let _counted = declines_tls.then(|| server.instance.tls.plaintext.enter());
+    let socket: Box<dyn Stream> = if offers_tls && !declines_tls {
         let identity = server.instance.tls.current();
         let identity = identity.ok_or_else(|| io::Error::other("there is no certificate"))?;
         let accepting = TlsAcceptor::from(Arc::clone(&identity.clients)).accept(socket);

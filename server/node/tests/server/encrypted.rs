@@ -1,5 +1,6 @@
 //! TLS: clients, links, and certificates that are replaced.
 
+use super::monitor::get;
 use super::support::{
     Client, Site, TIMEOUT, converged, forward, free_port, star_on, until, wait_for_replica,
 };
@@ -179,6 +180,69 @@ fn the_sentinel_port_uses_tls_if_clients_have_no_other_port() {
     let reply = authority.connect(sentinel, Some("server")).call(&question);
     assert!(reply.unwrap().ends_with(format!("\n{port}\r\n").as_bytes()));
     assert!(authority.connect(sentinel, None).call(&question).is_err());
+}
+
+#[test]
+fn one_port_serves_and_counts_plaintext_clients_while_they_are_allowed() {
+    let authority = Authority::new();
+    authority.sign("server");
+    let sentinel = free_port();
+    let metrics = free_port();
+    let words = format!(
+        "--port 0 --tls-allow-plaintext yes --sentinel-port {sentinel} --metrics-port {metrics}"
+    );
+    let (_site, port) = start(&authority, &words.split(' ').collect::<Vec<_>>());
+    let shows = |sample: &str| get(metrics, "/metrics").1.lines().any(|it| it == sample);
+    // The test certificates end in the year 4096.
+    assert!(shows(
+        "tandem_certificate_expiry_timestamp_seconds 67090118400"
+    ));
+
+    let clients = [port, sentinel].map(|port| {
+        let reply = authority.connect(port, Some("server")).call(&[b"PING"]);
+        assert_eq!(reply.unwrap(), b"+PONG\r\n");
+        let mut client = Client::connect(port);
+        assert_eq!(client.text(&["PING"]), "PONG");
+        client
+    });
+    assert!(shows("tandem_plaintext_clients 2"));
+    drop(clients);
+    until("both have left", || shows("tandem_plaintext_clients 0"));
+    assert!(shows("tandem_plaintext_connections_total 2"));
+
+    Client::connect(port).ok(&["CONFIG", "SET", "tls-allow-plaintext", "no"]);
+    for port in [port, sentinel] {
+        let mut stranger = Client::connect(port);
+        stranger.ask(&["PING"]);
+        let mut answer = Vec::new();
+        drop(stranger.socket().read_to_end(&mut answer));
+        assert!(!answer.starts_with(b"+PONG"), "no reply in clear");
+    }
+}
+
+#[test]
+fn a_source_that_allows_plaintext_serves_both_kinds_of_link() {
+    let authority = Authority::new();
+    authority.sign("server");
+    let (primary, _) = start(
+        &authority,
+        &["--server-id", "1", "--tls-allow-plaintext", "yes"],
+    );
+    primary.client().ok(&["SET", "k", "v"]);
+    for (own, other) in [("no", "yes"), ("yes", "no")] {
+        primary
+            .client()
+            .ok(&["CONFIG", "SET", "tls-replication", own]);
+        let (replica, _) = start(
+            &authority,
+            &["--server-id", "0", "--tls-replication", other],
+        );
+        replica
+            .client()
+            .ok(&["REPLICAOF", "127.0.0.1", &primary.port.to_string()]);
+        wait_for_replica(&primary, &replica);
+        converged(&primary, &replica);
+    }
 }
 
 #[test]

@@ -4,9 +4,11 @@ use super::exposition::{Page, read};
 use crate::state::server::Server;
 use crate::stats::{Family, LOG_LINES_DROPPED};
 use std::fmt::Result;
+use tandem_client::validity::Validity;
 
 pub(super) fn write(server: &Server, page: &mut Page<'_>) -> Result {
     clients(server, page)?;
+    encryption(server, page)?;
     commands(server, page)
 }
 
@@ -86,6 +88,31 @@ fn clients(server: &Server, page: &mut Page<'_>) -> Result {
         "tandem_slowlog_entries",
         "Entries in the slow log.",
         server.command_logs.slow.len(),
+    )
+}
+
+fn encryption(server: &Server, page: &mut Page<'_>) -> Result {
+    let tls = &server.instance.tls;
+    let validity = tls.current().and_then(|identity| identity.validity);
+    page.optional_gauge(
+        "tandem_certificate_expiry_timestamp_seconds",
+        "Unix time at which the TLS certificate in use expires, or its CA if that is earlier.",
+        validity.map(|it| it.not_after),
+    )?;
+    page.optional_gauge(
+        "tandem_certificate_lifetime_seconds",
+        "Whole period of validity of the certificate that expires first.",
+        validity.map(Validity::lifetime_seconds),
+    )?;
+    page.gauge(
+        "tandem_plaintext_clients",
+        "Connected clients without TLS on ports that offer it.",
+        read(&tls.plaintext.connected),
+    )?;
+    page.counter(
+        "tandem_plaintext_connections",
+        "Connections of clients without TLS on ports that offer it.",
+        read(&tls.plaintext.total),
     )
 }
 

@@ -42,6 +42,13 @@ impl Page<'_> {
         })
     }
 
+    /// Writes a gauge that has no sample without a value.
+    pub(super) fn optional_gauge(&mut self, name: &str, help: &str, value: Option<u64>) -> Result {
+        self.write(name, help, MetricType::Gauge, &|metric| {
+            value.map_or(Ok(()), |value| metric.encode_gauge(&value))
+        })
+    }
+
     /// Writes a gauge with one sample per set of labels.
     pub(super) fn gauges<L: EncodeLabelSet, V: EncodeGaugeValue>(
         &mut self,
