@@ -116,3 +116,46 @@ fn with_all_voters_selected_rw_outlasts_a_hang_while_the_api_server_is_down() {
     single.wait_until_ready().unwrap();
     single.nothing_is_lost(&writers.finish().unwrap()).unwrap();
 }
+
+#[test]
+#[ignore = "needs a cluster"]
+fn clients_of_a_slot_return_with_its_service_and_are_never_refused() {
+    with_pair("clients return", |_, _, pair| {
+        let old = pair.master("a").unwrap();
+        let service = pair.service("a").unwrap();
+        let mut settled = pair.service("b").unwrap().connect().unwrap();
+        wait_until("a client from before the switchover", HEAL_LIMIT, || {
+            let line: String = redis::cmd("CLIENT").arg("INFO").query(&mut settled)?;
+            ensure!(!line.contains(" age=0 ") && !line.contains(" age=1 "));
+            Ok(())
+        })
+        .unwrap();
+        let mut request = redis::pipe();
+        request.cmd("INCR").arg("n").ignore();
+        request.cmd("CONFIG").arg("GET").arg("server-id");
+        let mut connection = service.connect().unwrap();
+        request.exec(&mut connection).unwrap();
+
+        pair.request("switchover", "a").unwrap();
+        let mut was_away = false;
+        wait_until(
+            "the client has left and returned",
+            HEAL_LIMIT,
+            || match request.query::<(Vec<String>,)>(&mut connection) {
+                Ok((setting,)) => {
+                    let is_home = setting.contains(&old.server_id.to_string());
+                    was_away |= !is_home;
+                    ensure!(was_away && is_home, "it is at {setting:?}");
+                    Ok(())
+                }
+                Err(error) => {
+                    assert!(error.is_io_error(), "{error}");
+                    connection = service.connect()?;
+                    Err(error.into())
+                }
+            },
+        )
+        .unwrap();
+        redis::cmd("PING").exec(&mut settled).unwrap();
+    });
+}

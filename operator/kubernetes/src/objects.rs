@@ -3,9 +3,11 @@
 mod admission;
 pub(crate) mod avoidance;
 pub(crate) mod backup;
+pub(crate) mod budgets;
 pub mod children;
 mod connection;
 pub(crate) mod external;
+pub mod inheritance;
 mod meta;
 mod network;
 pub mod pod;
@@ -13,6 +15,7 @@ mod resources;
 mod security;
 mod service;
 pub mod shards;
+pub(crate) mod traffic;
 pub mod volume;
 
 pub(crate) use connection::connection;

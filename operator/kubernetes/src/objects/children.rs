@@ -6,22 +6,22 @@ use k8s_openapi::Resource as _;
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceAccount};
 use k8s_openapi::api::networking::v1::NetworkPolicy;
-use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference};
-use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::api::DynamicObject;
 use serde::Serialize;
 use serde_json::{Map, Value};
-use tandem_api::{GroupName, labels};
 use tandem_plan::fleet::Fleet;
 use tandem_plan::suffix::{SUFFIX_ARCHIVE, SUFFIX_DUPLICATION, SUFFIX_RW, SUFFIX_SENTINEL};
 
 use super::admission::{WRITTEN, is_as_written, only_adds, written};
+use super::budgets::{Surplus, budgets};
 use super::meta::meta;
+use super::traffic::{STATED_FIELDS, with_resets};
 use super::{backup, external, network, service};
 use crate::cache::slim;
 use crate::desired::Desired;
-use crate::names::{self, NO_POD, POD, PORT_RW, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT, selector};
+use crate::names::{self, NO_POD, POD, PORT_RW, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT};
 use crate::patch::{Tie, content, entries, metadata};
 
 /// A desired object.
@@ -46,7 +46,8 @@ impl Child {
             let missing = match field.as_str() {
                 "apiVersion" | "kind" | "metadata" => None,
                 "spec" if self.kind == Service::KIND => {
-                    self.of_service(value.clone(), stored.as_ref())
+                    annotations.entry(STATED_FIELDS.into()).or_default();
+                    self.of_service(with_resets(value.clone(), &live.metadata), stored.as_ref())
                 }
                 "spec" => {
                     let missing = self.unless_admitted(value, stored.as_ref(), &live.metadata);
@@ -120,6 +121,11 @@ pub const KINDS: [&str; 6] = [
 
 /// Returns all desired objects in the order of creation.
 pub fn children(desired: &Desired) -> Vec<Child> {
+    children_with(desired, &Surplus::default())
+}
+
+/// Returns the same objects, with disruption budgets that allow for surplus pods.
+pub(crate) fn children_with(desired: &Desired, surplus: &Surplus) -> Vec<Child> {
     let mut all = vec![
         child(&account(desired)),
         child(&config(desired)),
@@ -137,7 +143,7 @@ pub fn children(desired: &Desired) -> Vec<Child> {
     all.extend(backup::schedule(desired).iter().map(child));
     all.extend(backup::verification(desired).iter().map(child));
     if desired.valid.budgets.enabled {
-        all.extend(budgets(desired).iter().map(child));
+        all.extend(budgets(desired, surplus).iter().map(child));
     }
     if desired.valid.network_policy.enabled {
         all.push(child(&network::policy(desired)));
@@ -233,66 +239,5 @@ fn config(desired: &Desired) -> ConfigMap {
         metadata: meta(desired, &names::config(&desired.valid.name)),
         data: Some([("server.conf".to_string(), text)].into()),
         ..ConfigMap::default()
-    }
-}
-
-/// Builds one budget per role. A primary may be evicted only after a switchover has changed its label. If a group has
-/// no replica to switch to, one primary may be evicted while the others serve.
-///
-/// As many replicas may be evicted as there are groups: two can share a node, and an evicted one may be unschedulable
-/// elsewhere. In quorum mode those could be the majority of one group, so each group has its own budget.
-fn budgets(desired: &Desired) -> Vec<PodDisruptionBudget> {
-    let groups = &desired.valid.groups;
-    if desired.valid.budgets.allow_consolidation {
-        // Autoscalers skip a node with a pod whose budget allows no eviction, so they never taint that of a primary.
-        let instances: i32 = groups
-            .iter()
-            .map(|group| i32::from(group.replicas) + 1)
-            .sum();
-        return vec![budget(desired, None, None, instances - 1)];
-    }
-    let has_no_replica = groups.iter().any(|group| group.replicas == 0);
-    let primaries = groups.len() as i32 - i32::from(has_no_replica);
-    let mut budgets = vec![budget(desired, Some(ROLE_PRIMARY), None, primaries)];
-    let staying = groups.iter().filter(|group| group.replicas > 1);
-    let staying = staying.map(|group| (&group.name, i32::from(group.replicas) - 1));
-    let of_replicas = |group, count| budget(desired, Some(ROLE_REPLICA), group, count);
-    if groups.iter().any(|group| group.is_quorum) {
-        budgets.extend(staying.map(|(group, count)| of_replicas(Some(group), count)));
-    } else {
-        let count: i32 = staying.map(|(_, count)| count).sum();
-        budgets.extend((count > 0).then(|| of_replicas(None, count)));
-    }
-    budgets
-}
-
-/// Builds the budget of all pods, of those with a role, or of the replicas of one group.
-fn budget(
-    desired: &Desired,
-    role: Option<&str>,
-    group: Option<&GroupName>,
-    min_available: i32,
-) -> PodDisruptionBudget {
-    let resource = &desired.valid.name;
-    let mut selected = selector(resource);
-    selected.extend(role.map(|role| (labels::ROLE.into(), role.into())));
-    selected.extend(group.map(|group| (labels::SLOT.into(), group.to_string())));
-    let name = match group {
-        Some(group) => names::group_budget(resource, group),
-        None => names::budget(resource, role),
-    };
-    PodDisruptionBudget {
-        metadata: meta(desired, &name),
-        spec: Some(PodDisruptionBudgetSpec {
-            min_available: Some(IntOrString::Int(min_available)),
-            selector: Some(LabelSelector {
-                match_labels: Some(selected),
-                ..LabelSelector::default()
-            }),
-            // Keeping an unhealthy pod does not help availability.
-            unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
-            ..PodDisruptionBudgetSpec::default()
-        }),
-        ..PodDisruptionBudget::default()
     }
 }

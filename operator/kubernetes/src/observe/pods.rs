@@ -1,5 +1,6 @@
 //! Converts the status of a pod and its node to observations for the planner. Pure.
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
@@ -117,6 +118,8 @@ fn start_id(pod: &Pod, container: Option<&ContainerStatus>) -> u64 {
 pub struct Revision {
     pub whole: String,
     pub parts: serde_json::Map<String, serde_json::Value>,
+    /// The image of a new pod: the specified one, or else the operator's default.
+    pub image: String,
     /// The desired memory limit.
     pub memory_limit: Option<String>,
 }
@@ -134,7 +137,26 @@ impl Revision {
         refused != Some(&self.whole) && limits.is_some_and(|(old, new)| old <= new)
     }
 
-    /// Returns the outdated parts of a pod, if any.
+    /// Whether the specification is valid, and a pod is up to date.
+    pub(crate) fn describes(&self, pod: &Pod) -> bool {
+        !self.whole.is_empty() && self.differs(pod).is_none()
+    }
+
+    /// Returns the annotations that record this revision, unless a pod has them. A pod that was kept for its image
+    /// needs them, or the next default image would make it outdated.
+    pub(crate) fn missing_annotations(&self, pod: &Pod) -> BTreeMap<String, String> {
+        let annotations = pod.metadata.annotations.as_ref();
+        if annotations.and_then(|all| all.get(REVISION)) == Some(&self.whole) {
+            return BTreeMap::new();
+        }
+        let parts = serde_json::Value::Object(self.parts.clone());
+        BTreeMap::from([
+            (REVISION.into(), self.whole.clone()),
+            (REVISION_PARTS.into(), parts.to_string()),
+        ])
+    }
+
+    /// Returns the outdated parts of a pod, if any. Whether its image was named or the default makes no difference.
     fn differs(&self, pod: &Pod) -> Option<String> {
         let annotations = pod.metadata.annotations.as_ref();
         let found = |key: &str| annotations.and_then(|all| all.get(key));
@@ -153,11 +175,14 @@ impl Revision {
             .collect();
         names.sort_unstable();
         names.dedup();
-        Some(if names.is_empty() {
-            "its shape".into()
-        } else {
-            names.join(", ")
-        })
+        if names.is_empty() {
+            return Some("its shape".into());
+        }
+        let server = pod.spec.as_ref().and_then(|spec| spec.containers.first());
+        if server.and_then(|it| it.image.as_ref()) == Some(&self.image) {
+            names.retain(|part| *part != "image");
+        }
+        (!names.is_empty()).then(|| names.join(", "))
     }
 }
 
@@ -344,6 +369,7 @@ mod tests {
         );
         let parts = json!({"image": "1", "config": "3"});
         let desired = Revision {
+            image: "i".into(),
             memory_limit: None,
             whole: "new".into(),
             parts: parts.as_object().unwrap().clone(),

@@ -20,8 +20,8 @@ use crate::cache::slim;
 use crate::desired::{Desired, request_annotation};
 use crate::earlier;
 use crate::names::{
-    self, POD, READER, REVISION, ROLE_PRIMARY, ROLE_REPLICA, RW_PRIMARY, TARGET_PORT,
-    instance_of_volume, pod_selector, slot_labels,
+    self, POD, READER, ROLE_PRIMARY, ROLE_REPLICA, RW_PRIMARY, TARGET_PORT, instance_of_volume,
+    pod_selector, slot_labels,
 };
 use crate::objects::pod::live_meta;
 use crate::objects::volume::volume_meta;
@@ -52,7 +52,7 @@ impl Repair {
         self.target.part == Part::Selector || self.change.pointer("/metadata/labels").is_some()
     }
 
-    fn new(kind: &'static str, part: Part, live: &ObjectMeta, change: Value) -> Self {
+    pub(super) fn new(kind: &'static str, part: Part, live: &ObjectMeta, change: Value) -> Self {
         let name = live.name.clone().unwrap_or_default();
         Self {
             target: Target { kind, name, part },
@@ -156,9 +156,8 @@ pub(crate) fn pods(
         let group = desired.instance(name)?.group;
         let live = &pod.metadata;
         let (mut entries, mut annotations) = entries(&live_meta(desired, name, &group), live);
-        let made_as = live.annotations.as_ref().and_then(|all| all.get(REVISION));
-        let revision = specification.revision(name);
-        if made_as.is_some_and(|made_as| revision.is_some_and(|is| is.whole == *made_as)) {
+        if let Some(revision) = specification.revision(name).filter(|it| it.describes(pod)) {
+            annotations.extend(present(revision.missing_annotations(pod)));
             let scheduling = &desired.template(&group).scheduling;
             entries.extend(present(scheduling.pod_labels.clone()));
             annotations.extend(present(scheduling.pod_annotations.clone()));

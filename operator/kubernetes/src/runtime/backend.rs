@@ -11,7 +11,9 @@ use k8s_openapi::api::core::v1::Pod;
 use parking_lot::{Mutex, RwLock};
 use tandem_api::{FleetStatus, GroupName, InstanceName};
 use tandem_operator_core::instance_client::{Access, Identity};
+use tandem_operator_core::resource::server_config;
 use tandem_operator_core::runtime::{Arrangement, Claimed, InstanceView, Runtime, RwPorts};
+use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::view::Announcer;
 use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::observed::VolumeIdentity;
@@ -25,11 +27,14 @@ use tokio::sync::Notify;
 use super::answered::Answered;
 use super::arrange::{self, Repair, Services};
 use super::claims::Claims;
+use super::encryption::CertificateState;
 use super::invitations::Invitations;
 use super::nodes::Pins;
 use super::owned::Owned;
 use super::places;
 use super::pod_actions::PodActions;
+use super::recall::{self, Recalls};
+use super::roles::RoleLabels;
 use super::specification::Specification;
 use crate::archive::{self, Change};
 use crate::backups::Backups;
@@ -53,9 +58,11 @@ pub struct KubernetesRuntime {
     world: Arc<World>,
     writes: Writes,
     specification: RwLock<Specification>,
-    access: RwLock<Access>,
+    passwords: RwLock<Vec<String>>,
+    certificate: RwLock<CertificateState>,
     /// Problems with the Secrets that pods need.
     secret_problems: Mutex<Vec<String>>,
+    users_obstacle: Mutex<Option<Obstacle>>,
     runs: RunHistory,
     pins: Pins,
     /// Whether the latest plan wants volumes to grow beyond `storage.size`.
@@ -64,6 +71,9 @@ pub struct KubernetesRuntime {
     /// Service targets of the latest plan.
     targets: Mutex<Option<Services>>,
     routes: Routes,
+    slot_routes: Routes,
+    recalls: Recalls,
+    pub(super) role_labels: RoleLabels,
     invitations: Invitations,
     backups: Backups,
     restore: Restore,
@@ -88,14 +98,19 @@ impl KubernetesRuntime {
             writes: Writes::new(Arc::clone(&world)),
             world,
             specification: RwLock::new(Specification::of(desired)),
-            access: RwLock::default(),
+            passwords: RwLock::default(),
+            certificate: RwLock::default(),
             secret_problems: Mutex::default(),
+            users_obstacle: Mutex::default(),
             runs: RunHistory::default(),
             pins: Pins::default(),
             is_growing: AtomicBool::default(),
             answered: Answered::default(),
             targets: Mutex::default(),
             routes: Routes::default(),
+            slot_routes: Routes::default(),
+            recalls: Recalls::default(),
+            role_labels: RoleLabels::default(),
             invitations: Invitations::default(),
             backups: Backups::default(),
             restore: Restore::default(),
@@ -108,7 +123,8 @@ impl KubernetesRuntime {
     }
 
     /// Replaces the desired state.
-    pub fn set_desired(&self, desired: Desired) {
+    pub fn set_desired(&self, mut desired: Desired) {
+        desired.tls_stage = self.certificate.read().stage(self.own(&desired));
         self.answered.keep(&desired.requests);
         *self.specification.write() = Specification::of(desired);
         self.changed.notify_one();
@@ -135,7 +151,12 @@ impl KubernetesRuntime {
 
     /// Sets the current password, followed by those that an instance may still have.
     pub fn set_passwords(&self, passwords: Vec<String>) {
-        self.access.write().passwords = passwords;
+        *self.passwords.write() = passwords;
+    }
+
+    /// Sets the problem with the file of users that the next status reports.
+    pub(crate) fn report_users(&self, obstacle: Option<Obstacle>) {
+        *self.users_obstacle.lock() = obstacle;
     }
 
     /// Sets the problems with Secrets that the next status reports.
@@ -144,8 +165,30 @@ impl KubernetesRuntime {
     }
 
     /// Sets the certificate for new connections.
-    pub(crate) fn set_identity(&self, identity: Identity) {
-        self.access.write().identity = Some(identity);
+    pub(crate) fn set_certificate(&self, certificate: CertificateState) {
+        *self.certificate.write() = certificate;
+        self.advance_tls();
+    }
+
+    pub(crate) fn identity(&self) -> Option<Identity> {
+        self.certificate.read().identity.clone()
+    }
+
+    /// Updates the TLS stage of new pods from the existing ones.
+    pub(crate) fn advance_tls(&self) {
+        let mut specification = self.specification.write();
+        let stage = self
+            .certificate
+            .read()
+            .stage(self.own(&specification.desired));
+        if stage != specification.desired.tls_stage {
+            let mut desired = (*specification.desired).clone();
+            tracing::info!(resource = %desired.key, ?stage, "TLS stage of new pods changed");
+            desired.tls_stage = stage;
+            *specification = Specification::of(desired);
+            self.changed.notify_one();
+            self.repair_due.notify_one();
+        }
     }
 
     pub(crate) fn own<'a>(&'a self, desired: &'a Desired) -> Owned<'a> {
@@ -319,9 +362,9 @@ impl Runtime for KubernetesRuntime {
         }
         *self.targets.lock() = Some(services.clone());
         let own = self.own(&desired);
-        self.set_due(arrange::services(&desired, services, rw_ports, |name| {
-            own.service(name)
-        }));
+        let mut due = arrange::services(&desired, services, rw_ports, |name| own.service(name));
+        recall::note_moves(own, services, &mut due);
+        self.set_due(due);
         Ok(())
     }
 
@@ -335,8 +378,17 @@ impl Runtime for KubernetesRuntime {
         self.routes.note(targets)
     }
 
+    fn since_slot_routed_ms(&self) -> BTreeMap<InstanceName, u64> {
+        let desired = self.desired();
+        let own = self.own(&desired);
+        let services = recall::slot_services(own).into_iter();
+        self.slot_routes
+            .note(services.filter_map(|it| own.selected(&it)))
+    }
+
     async fn start(&self, instance: &DesiredInstance) -> Result<(), Error> {
         let _permit = self.world.pod_starts.acquire().await.ok();
+        self.advance_tls();
         // Boxed, because the future holds a whole pod and would enlarge the task of every step.
         Box::pin(self.pod_actions(&self.desired()).start(instance)).await
     }
@@ -395,7 +447,11 @@ impl Runtime for KubernetesRuntime {
     }
 
     fn access(&self) -> Access {
-        self.access.read().clone()
+        let identity = self.desired().dialled_tls().and_then(|_| self.identity());
+        Access {
+            passwords: self.passwords.read().clone(),
+            identity,
+        }
     }
 
     fn duplications(&self) -> Declared {
@@ -456,6 +512,8 @@ impl Runtime for KubernetesRuntime {
         let desired = self.desired();
         let own = self.own(&desired);
         let mut obstacles = self.writes.obstacles();
+        obstacles.extend(self.users_obstacle.lock().clone());
+        obstacles.extend(server_config::ignored(&desired.valid.config));
         obstacles.extend(desired.refused_config.as_ref().map(|refused| Obstacle {
             kind: ObstacleKind::ConfigRefused,
             message: format!("{refused} Until then instances keep the configuration they have."),
@@ -475,6 +533,7 @@ impl Runtime for KubernetesRuntime {
         }
         obstacles.extend(volumes::obstacles(&volumes, &desired));
         obstacles.extend(own.external_obstacle());
+        obstacles.extend(self.certificate.read().obstacle(&desired, unix_ms()));
         let rw = desired.valid.name.service(SUFFIX_RW);
         let slices = self.world.slices.of(&desired.key);
         let target = own.selected(&rw);
@@ -484,6 +543,7 @@ impl Runtime for KubernetesRuntime {
     }
 
     async fn arrange(&self, arrangement: Arrangement<'_>) -> Result<(), Error> {
+        self.advance_tls();
         let specification = self.specification();
         let desired = &specification.desired;
         if desired.valid.pause {
@@ -502,7 +562,10 @@ impl Runtime for KubernetesRuntime {
         let readers = readers.map(Vec::as_slice).unwrap_or_default();
         let own = self.own(desired);
         let mut due = arrange::services(desired, services, rw_ports, |name| own.service(name));
+        recall::note_moves(own, services, &mut due);
+        due.extend(self.recalls.advance(own, &self.access()));
         due.extend(arrange::pods(&specification, &own.pods(), readers, groups));
+        self.role_labels.order(own, &mut due);
         let volumes = own.volumes();
         let stage = self.restore.stage(desired, &volumes);
         let stage = self
@@ -523,7 +586,7 @@ impl Runtime for KubernetesRuntime {
         due.extend(arrange::answered(desired, &self.answered.all()));
         self.set_due(due);
         // Changes of pods and nodes wake only the planner.
-        if self.archiver_change(desired).is_some() {
+        if self.role_labels.has_new_surplus(own) || self.archiver_change(desired).is_some() {
             self.repair_due.notify_one();
         }
         Ok(())

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use kube::api::{DynamicObject, ObjectMeta};
 use serde_json::json;
 use tandem_operator_core::error::chain;
+use tandem_operator_core::runtime::Runtime as _;
 use tandem_operator_core::view::Announcer;
 use tandem_plan::duplication::Ingress;
 use tandem_plan::events::{Event, Reason};
@@ -22,7 +23,7 @@ use crate::archive::Change;
 use crate::desired::Desired;
 use crate::error::Error;
 use crate::objects::children::{
-    Child, KINDS, awaits_restore, children, for_remotes, optional_names,
+    Child, KINDS, awaits_restore, children, children_with, for_remotes, optional_names,
 };
 use crate::ownership;
 use crate::write::failures::{Part, Target};
@@ -149,7 +150,8 @@ impl Repairer {
     /// Returns the writes that objects other than pods, volumes and claims need.
     fn differences(&self, desired: &Desired) -> Vec<(Target, Write)> {
         let world = self.runtime.world();
-        let mut all = children(desired);
+        let surplus = self.runtime.role_labels.surplus(self.runtime.own(desired));
+        let mut all = children_with(desired, &surplus);
         if self.runtime.restore_stage(desired).is_unfinished() {
             all.retain(|child| !awaits_restore(child, &desired.valid));
         }
@@ -281,6 +283,10 @@ impl Task {
                 writes
                     .merge(desired, target, &repair.live, repair.change)
                     .await?;
+                // The label of a new primary may be waiting for the budget.
+                if target.kind == "PodDisruptionBudget" {
+                    self.runtime.changed().notify_one();
+                }
                 if target.kind == desired.kind {
                     self.runtime.forget_answered();
                 }

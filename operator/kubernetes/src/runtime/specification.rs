@@ -30,6 +30,12 @@ impl Specification {
                 } else {
                     String::new()
                 },
+                image: group
+                    .template
+                    .image
+                    .as_ref()
+                    .unwrap_or(&desired.image)
+                    .clone(),
                 memory_limit: group
                     .template
                     .resources

@@ -28,6 +28,8 @@ pub(crate) struct Fixture {
     pub(crate) runtime: Arc<KubernetesRuntime>,
     /// Value of `is_restore_settled` in the plan.
     pub(crate) is_settled: bool,
+    /// The primary of slot `a` in the plan, and the target of the Services.
+    pub(crate) primary: &'static str,
     server: Server,
     repairer: JoinHandle<()>,
     _watching: Watching,
@@ -65,14 +67,15 @@ impl Fixture {
             repairer: tokio::spawn(repairer.run()),
             runtime,
             is_settled: false,
+            primary: "dm-a-0",
             server: server.clone(),
             _watching: watching,
         }
     }
 
-    /// Applies a plan with `dm-a-0` as the writer.
+    /// Applies the plan.
     async fn round(&self) {
-        let primary = name("dm-a-0");
+        let primary = name(self.primary);
         let services = ["rw", "ro", "a"].map(|suffix| {
             let service = ServiceName::parse(&format!("dm-{suffix}")).unwrap();
             (service, vec![primary.clone()])
