@@ -1,9 +1,10 @@
 //! A certificate authority for a story.
 
 use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Result;
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
 use serde_json::{Value, json};
 
 /// The name in the certificate of a Secret.
@@ -36,6 +37,13 @@ impl Authority {
         self.secret_for(name, HOST)
     }
 
+    /// Returns a Secret with a certificate that expires after `life`.
+    pub fn secret_valid_for(&self, name: &str, life: Duration) -> Result<Value> {
+        let mut parameters = CertificateParams::new(vec![HOST.to_owned()])?;
+        parameters.not_after = date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed()? + life;
+        self.sign(name, &parameters)
+    }
+
     /// Writes the files of a Secret, with a certificate for a host, into a new directory.
     pub fn write(&self, directory: &Path, host: &str) -> Result<()> {
         let secret = self.secret_for("", host)?;
@@ -47,8 +55,11 @@ impl Authority {
     }
 
     fn secret_for(&self, name: &str, host: &str) -> Result<Value> {
+        self.sign(name, &CertificateParams::new(vec![host.to_owned()])?)
+    }
+
+    fn sign(&self, name: &str, parameters: &CertificateParams) -> Result<Value> {
         let key = KeyPair::generate()?;
-        let parameters = CertificateParams::new(vec![host.to_owned()])?;
         let signed = parameters.signed_by(&key, &self.issuer)?;
         Ok(json!({
             "apiVersion": "v1",

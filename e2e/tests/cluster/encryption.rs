@@ -8,10 +8,11 @@ use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use tandem_e2e::authority::Authority;
-use tandem_e2e::cluster::deployed::Deployable;
+use tandem_e2e::cluster::deployed::{self, Deployable};
 use tandem_e2e::cluster::encryption::Tunnels;
 use tandem_e2e::cluster::hub::{HUB, MEMBERS, spec_of};
 use tandem_e2e::cluster::pair::{HEAL_LIMIT, usual_spec};
+use tandem_e2e::cluster::single::Single;
 use tandem_e2e::cluster::wire::Wire;
 use tandem_e2e::cluster::{Deployed, Hub, Operator, Pair, Stage, pod_address, wait_until};
 
@@ -106,6 +107,41 @@ fn a_hub_relays_encrypted_writes() {
     hub.nothing_is_lost(&ledger).unwrap();
 }
 
+#[test]
+#[ignore = "needs a cluster"]
+fn tls_is_turned_on_while_both_kinds_of_client_write() {
+    let stage = Stage::begin("TLS turned on").unwrap();
+    let _operator = Operator::install(&stage).unwrap();
+    let authority = Authority::new().unwrap();
+    renew(&stage, &authority).unwrap();
+    let single = Single::start(&stage, &deployed::usual_spec()).unwrap();
+    let roll_out = |allows_plaintext: bool, reason: &str| {
+        let tls = json!({"secretName": CERTIFICATE, "allowPlaintext": allows_plaintext});
+        single.change(&json!({"spec": {"tls": tls}})).unwrap();
+        let status = single.wait_until(reason, HEAL_LIMIT, |status| {
+            let encrypted = status.condition("Encrypted");
+            status.holds("Ready") && encrypted.is_some_and(|it| it.reason == reason)
+        });
+        stage.says(format_args!("{reason} at epoch {}", status.unwrap().epochs));
+    };
+
+    let plain = single.writers("plain").unwrap();
+    roll_out(true, "PlaintextAllowed");
+    single.use_tls(Tunnels::new(&authority, stage.cluster()).unwrap());
+    let encrypted = single.writers("encrypted").unwrap();
+    encrypted.wait_for_more(SOME).unwrap();
+    plain.wait_for_more(SOME).unwrap();
+    let mut ledger = plain.finish().unwrap();
+
+    roll_out(false, "Required");
+    encrypted.wait_for_more(SOME).unwrap();
+    ledger.merge(encrypted.finish().unwrap());
+    single.nothing_is_lost(&ledger).unwrap();
+    for server in addresses(&stage, &single).unwrap() {
+        refuses_plain_clients(server).unwrap();
+    }
+}
+
 /// Starts a resource with a password and a certificate.
 pub(super) fn start<'a, K: Deployable>(
     stage: &'a Stage,
@@ -130,8 +166,8 @@ fn renew(stage: &Stage, authority: &Authority) -> Result<()> {
 }
 
 /// Where the instances listen for clients.
-fn addresses(stage: &Stage, pair: &Pair) -> Result<Vec<SocketAddr>> {
-    let members = pair.status()?.members;
+fn addresses<K: Deployable>(stage: &Stage, resource: &Deployed<'_, K>) -> Result<Vec<SocketAddr>> {
+    let members = resource.status()?.members;
     let address = |name: &str| {
         let pod: Pod = stage.get(name)?;
         Ok(SocketAddr::new(pod_address(&pod)?, CLIENT_PORT))

@@ -44,7 +44,8 @@ pub const PARTITIONS_MAX: u16 = 256;
         .message("the name must not end in -a, -b, -ro or -rw: Services of another resource have such names"),
     validation = Rule::new(
         "!has(oldSelf.spec.growFrom) || has(self.spec.growFrom) || has(oldSelf.status) && \
-         has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason in ['HandedOver', 'CopyFailed'])"
+         has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, \
+         c.reason in ['HandedOver', 'CopyFailed', 'Undone'])"
     ).message("growFrom cannot be removed while the copy may run; wait for the condition Grown, or delete the cluster"),
     printcolumn(name = "Ready", type_ = "string", json_path = r#".status.conditions[?(@.type=="Ready")].status"#),
     printcolumn(name = "Shards", type_ = "integer", json_path = ".spec.shards"),
@@ -86,7 +87,7 @@ pub struct ShardedClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accept_loss_at_epoch: Option<u64>,
 
-    /// Name of a SingleMaster in this namespace whose password, keys, functions and users the cluster takes over. That
+    /// Name of a SingleMaster in this namespace whose keys, users, settings and Services the cluster takes over. That
     /// then redirects its clients, and can be deleted. It can only be set when the resource is created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(
@@ -123,8 +124,13 @@ fn default_partitions() -> u16 {
         .message("set either singleMaster or doubleMaster"),
     validation = Rule::new("has(self.singleMaster) == has(oldSelf.singleMaster) || \
                             [self, oldSelf].all(t, !has(t.singleMaster) || \
-                            !has(t.singleMaster.tls) && !has(t.singleMaster.restoreFrom))")
-        .message("tls and restoreFrom can only be set when the resource is created; restore the previous value"),
+                            !has(t.singleMaster.restoreFrom))")
+        .message("restoreFrom can only be set when the resource is created; restore the previous value"),
+    validation = Rule::new("has(self.singleMaster) == has(oldSelf.singleMaster) || \
+                            (has(oldSelf.singleMaster) ? !has(oldSelf.singleMaster.tls) : \
+                            !has(self.singleMaster.tls) || has(self.singleMaster.tls.allowPlaintext) && \
+                            self.singleMaster.tls.allowPlaintext)")
+        .message("tls cannot be removed, and can only be added with tls.allowPlaintext; set that to true"),
     validation = Rule::new("!has(self.doubleMaster) || !has(self.doubleMaster.serverIds)")
         .message("every shard needs its own server ids; remove serverIds"),
 )]

@@ -41,9 +41,10 @@ macro_rules! resource {
                 .message("auth cannot be removed; change auth.secretName, or create a new resource"),
             validation = Rule::new("!has(self.externalAccess) || !has(self.auth) || self.auth.enabled")
                 .message("externalAccess needs a password; set auth.enabled to true"),
-            validation = Rule::new("has(self.tls) == has(oldSelf.tls)")
-                .message("tls can only be set when the resource is created: encrypted and unencrypted instances \
-                          cannot replicate to each other; restore the previous value"),
+            validation = Rule::new("has(self.tls) == has(oldSelf.tls) || \
+                                    has(self.tls) && has(self.tls.allowPlaintext) && self.tls.allowPlaintext")
+                .message("tls cannot be removed, and can only be added with tls.allowPlaintext; set that to true, so \
+                          that clients without TLS keep working"),
             validation = Rule::new("has(self.restoreFrom) == has(oldSelf.restoreFrom) && \
                                     (!has(self.restoreFrom) || self.restoreFrom == oldSelf.restoreFrom)")
                 .message("restoreFrom cannot change; to restore other data, create a new resource"),
@@ -74,12 +75,7 @@ macro_rules! resource {
             #[schemars(extend("maxProperties" = 64, "additionalProperties" = {
                 "type": "string", "maxLength": 1024, "pattern": r"^[^\x00-\x1f\x7f]*$"
             }))]
-            #[x_kube(
-                validation = Rule::new(instances::config::no_reserved_keys())
-                .message("this key is set by the operator; remove it from spec.config"),
-                validation = Rule::new(instances::config::no_unknown_keys())
-                .message("unknown configuration key; docs/reference/configuration.md lists the valid keys"),
-            )]
+            #[x_kube(validation = instances::config::no_reserved_keys())]
             pub config: BTreeMap<String, String>,
 
             /// Client password. Defaults to a generated password in the Secret `<resource>-auth`. `tandem local`, which
@@ -87,7 +83,7 @@ macro_rules! resource {
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub auth: Option<instances::Auth>,
 
-            /// Encryption of client connections and replication. It can only be set when the resource is created.
+            /// Encryption of client connections and replication. It can be added with `allowPlaintext`, but not removed.
             /// Ignored by `tandem local`, which listens on the loopback interface only.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub tls: Option<instances::Tls>,
@@ -138,9 +134,12 @@ macro_rules! resource {
             #[serde(default)]
             pub pdb: instances::Budgets,
 
-            /// NetworkPolicy that restricts the replication port to the pods of this resource. The client port stays
-            /// open.
+            /// NetworkPolicy that restricts the replication port to the pods of this resource, and the other ports to
+            /// the peers that you name. `tandem local` listens on the loopback interface only.
             #[serde(default)]
+            #[x_kube(validation = Rule::new("!has(self.clients) && !has(self.metricsFrom) && \
+                                             !has(self.duplicationFrom) || self.enabled")
+                .message("clients, metricsFrom and duplicationFrom have no effect unless enabled is true"))]
             pub network_policy: instances::NetworkPolicy,
 
             /// Seconds that an instance has to shut down cleanly.

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
-use tandem_api::instances::{Extras, live_key};
+use tandem_api::instances::{Extras, Tls, live_key};
 use tandem_api::{GroupName, InstanceName};
+use tandem_config::is_key;
 use tandem_operator_core::error::chain;
 use tandem_operator_core::resource::server_config;
 use tandem_plan::fleet::{Fleet, InvalidSpec, Template};
@@ -15,6 +16,7 @@ use tandem_plan::{Kind, Request, RequestKind};
 use crate::cache::store::Key;
 use crate::earlier;
 use crate::error::{Error, as_sentence};
+use crate::tls_stage::TlsStage;
 
 /// Desired state of one resource of any kind.
 #[derive(Debug, Clone)]
@@ -24,6 +26,8 @@ pub struct Desired {
     pub valid: Fleet,
     /// Owner reference for the objects of the resource.
     pub owner: OwnerReference,
+    /// Namespace of the operator's pods, which network policies must admit.
+    pub operator_namespace: String,
     /// Default server image.
     pub image: String,
     /// Settings that apply without a restart.
@@ -34,6 +38,8 @@ pub struct Desired {
     /// typo does not disable failover.
     pub refused_config: Option<String>,
     pub requests: Vec<Request>,
+    /// Stage of new pods. The runtime holds it back while TLS is being turned on.
+    pub tls_stage: TlsStage,
 }
 
 impl Desired {
@@ -55,6 +61,7 @@ impl Desired {
         let namespace = object.meta().namespace.clone().unwrap_or_default();
         let owner = object.controller_owner_ref(&()).ok_or(Error::NotStored)?;
         Ok(Self {
+            operator_namespace: namespace.clone(),
             key: Key::new(namespace, valid.name.to_string()),
             kind: K::KIND,
             owner,
@@ -63,8 +70,21 @@ impl Desired {
             at_start,
             refused_config: (!refused.is_empty()).then(|| refused.join(" ")),
             requests: requests(object.meta()),
+            tls_stage: TlsStage::wanted(valid.tls.as_ref()),
             valid,
         })
+    }
+
+    /// Returns the settings of TLS, if new pods offer it.
+    pub(crate) fn served_tls(&self) -> Option<&Tls> {
+        let tls = self.valid.tls.as_ref()?;
+        (self.tls_stage >= TlsStage::Accepting).then_some(tls)
+    }
+
+    /// Returns the settings of TLS, if all pods offer it, so that the operator and its Jobs use it.
+    pub(crate) fn dialled_tls(&self) -> Option<&Tls> {
+        let tls = self.valid.tls.as_ref()?;
+        (self.tls_stage >= TlsStage::Dialling).then_some(tls)
     }
 
     /// Returns the name of the `ShardedCluster` that the resource is a shard of.
@@ -111,9 +131,11 @@ pub fn request_annotation(kind: RequestKind) -> String {
 
 type Settings = BTreeMap<String, String>;
 
-/// Splits the settings into those that apply without a restart and those that need one.
+/// Splits the settings into those that apply without a restart and those that need one. Keys without effect are in
+/// neither, so that they restart no pod.
 fn split_config(valid: &Fleet) -> (Settings, Settings) {
     let config = valid.config.clone().into_iter();
+    let config = config.filter(|(key, _)| is_key(key));
     let (mut live, at_start): (Settings, Settings) =
         config.partition(|(key, _)| live_key(key).is_some());
     let derived = valid.derived_config.iter();

@@ -6,6 +6,7 @@
 //! | --- | --- |
 //! | `error`, `names`, `decode` | Errors; names, labels and ports; conversion from JSON |
 //! | `earlier` | Support for earlier releases |
+//! | `tls_stage` | The steps in which TLS is turned on |
 //! | `cache` | Watched objects, reduced to the fields that the operator reads |
 //! | `desired`, `patch`, `ownership` | The validated resource; merge patches; owner references |
 //! | `objects` | Builders of the desired objects |
@@ -40,5 +41,6 @@ pub mod ownership;
 mod patch;
 pub mod restore;
 pub mod runtime;
+pub mod tls_stage;
 pub mod watch;
 pub mod write;

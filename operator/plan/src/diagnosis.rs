@@ -72,6 +72,8 @@ fn why_silent_instance(seen: &InstanceObservation, timing: &Timing) -> Option<St
     if seen.placement.terminating {
         return Some("is being deleted".into());
     }
+    // A new operator has heard from no process, however long it has run.
+    let may_be_old = seen.predates_operator && seen.probe_error.is_some();
     Some(match &seen.process {
         Process::Absent if seen.placement.fenced => "is stopped for maintenance".into(),
         Process::Absent => "is not started yet".into(),
@@ -81,11 +83,19 @@ fn why_silent_instance(seen: &InstanceObservation, timing: &Timing) -> Option<St
         Process::Running { .. } if seen.address.host.is_empty() => {
             "waits for its container: its image or its volume is not there yet".into()
         }
-        Process::Running { .. } if !seen.has_answered() => {
-            "is starting and has not answered yet".into()
+        Process::Running { .. } if !seen.has_answered() && !may_be_old => {
+            with_probe_error("is starting and has not answered yet", seen)
         }
-        Process::Running { .. } => "does not answer".into(),
+        Process::Running { .. } => with_probe_error("does not answer", seen),
     })
+}
+
+/// Adds the error of the last probe to a phrase.
+pub(crate) fn with_probe_error(phrase: &str, seen: &InstanceObservation) -> String {
+    match &seen.probe_error {
+        Some(error) => format!("{phrase} ({error})"),
+        None => phrase.into(),
+    }
 }
 
 #[cfg(test)]
@@ -127,6 +137,22 @@ mod tests {
         assert_eq!(
             words("h", Placement::default()),
             "is starting and has not answered yet"
+        );
+    }
+
+    #[test]
+    fn an_old_process_is_reported_with_the_error_of_its_probe() {
+        let mut seen = InstanceObservation {
+            process: Process::Running { age_ms: 9 },
+            predates_operator: true,
+            probe_error: Some("the certificate has expired".into()),
+            ..InstanceObservation::default()
+        };
+        seen.address.host = "h".into();
+        let why = why_silent_instance(&seen, &Timing::from(&Failover::default()));
+        assert_eq!(
+            why.unwrap(),
+            "does not answer (the certificate has expired)"
         );
     }
 

@@ -6,7 +6,7 @@ use kube::core::{Message, Rule};
 /// Reserved keys, with their aliases: the operator sets them, they name a file, or they would lock the operator out.
 /// Together with [`LIVE_KEYS`] and [`START_KEYS`], these are all keys of the server; a test of the operator checks
 /// that.
-pub const OPERATOR_KEYS: [&str; 61] = [
+pub const OPERATOR_KEYS: [&str; 62] = [
     "port",
     "bind",
     "dir",
@@ -58,6 +58,7 @@ pub const OPERATOR_KEYS: [&str; 61] = [
     "tls-ca-cert-file",
     "tls-auth-clients",
     "tls-replication",
+    "tls-allow-plaintext",
     "primaryauth",
     "masteruser",
     "primaryuser",

@@ -17,6 +17,21 @@ pub struct Tls {
     /// Whether clients need a certificate from the CA in `ca.crt`.
     #[serde(default)]
     pub client_certificates: ClientCertificates,
+    /// Also accepts connections without TLS, on the same ports. It is required to add `tls` to an existing resource.
+    /// Remove it once all clients use TLS.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub allow_plaintext: bool,
+}
+
+impl Tls {
+    /// Type of the condition that is true if all instances require TLS.
+    pub const CONDITION: &str = "Encrypted";
+    /// Its reason while some instances may not offer TLS yet.
+    pub const PREPARING: &str = "Preparing";
+    /// Its reason while all instances offer TLS, and some have yet to be replaced.
+    pub const ROLLING_OUT: &str = "RollingOut";
+    /// Type of the condition that reports a problem with the certificate.
+    pub const CERTIFICATE_CONDITION: &str = "CertificateHealthy";
 }
 
 /// Whether clients need a certificate.

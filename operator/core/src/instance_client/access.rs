@@ -7,8 +7,9 @@ use std::sync::Arc;
 use k8s_openapi::ByteString;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::{ClientConfig, RootCertStore};
-use tandem_client::tls::{InvalidIdentity, client_config, handshake, names};
+use rustls::{CertificateError, ClientConfig, RootCertStore};
+use tandem_client::tls::{InvalidIdentity, Usage, client_config, handshake, names, verify};
+use tandem_client::validity::Validity;
 use tandem_client::{Connection, Stream};
 
 /// Key of the certificate in a Secret, as cert-manager writes it.
@@ -36,17 +37,43 @@ impl Access {
     /// # Errors
     /// Fails if the TLS handshake fails.
     pub async fn connect(&self, stream: impl Stream + 'static) -> io::Result<Connection> {
-        let Some(Identity(config, _)) = &self.identity else {
+        let Some(identity) = &self.identity else {
             return Ok(Connection::new(stream));
         };
-        let session = handshake(Arc::clone(config), SERVER_NAME, stream).await?;
-        Ok(Connection::new(session))
+        let session = handshake(Arc::clone(&identity.config), SERVER_NAME, stream).await;
+        session.map(Connection::new).map_err(|error| {
+            match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+                Some(cause) => io::Error::new(error.kind(), describe(cause)),
+                None => error,
+            }
+        })
+    }
+}
+
+/// Describes an error without the current time, so that a status that quotes it does not change every second.
+fn describe(error: &rustls::Error) -> String {
+    let rustls::Error::InvalidCertificate(problem) = error else {
+        return error.to_string();
+    };
+    match problem {
+        CertificateError::ExpiredContext { .. } => "the certificate has expired".into(),
+        CertificateError::NotValidYetContext { .. } => "the certificate is not valid yet".into(),
+        CertificateError::UnknownIssuer | CertificateError::BadSignature => {
+            format!("no CA in `{AUTHORITIES_KEY}` has signed the certificate")
+        }
+        other => other.to_string(),
     }
 }
 
 /// A certificate, its key, and the CAs that verify the other side.
 #[derive(Debug, Clone)]
-pub struct Identity(Arc<ClientConfig>, Arc<[CertificateDer<'static>]>);
+pub struct Identity {
+    config: Arc<ClientConfig>,
+    chain: Arc<[CertificateDer<'static>]>,
+    roots: Arc<RootCertStore>,
+    /// Dates of the certificate, or of its CA if that expires first.
+    pub validity: Option<Validity>,
+}
 
 /// Reason why the certificate in a Secret is unusable.
 #[derive(Debug, thiserror::Error)]
@@ -60,6 +87,9 @@ pub enum IdentityError {
     /// The certificate, key and CA do not match.
     #[error(transparent)]
     Rejected(#[from] InvalidIdentity),
+    /// The other side of a connection would refuse the certificate.
+    #[error("{0}")]
+    Untrusted(String),
 }
 
 impl Identity {
@@ -81,19 +111,30 @@ impl Identity {
             key: PRIVATE_KEY_KEY,
             expected: "private key",
         })?;
+        let authorities = certificates(AUTHORITIES_KEY)?;
+        let validity = Validity::of(&chain, &authorities);
         let mut roots = RootCertStore::empty();
-        for authority in certificates(AUTHORITIES_KEY)? {
+        for authority in authorities {
             roots.add(authority).map_err(InvalidIdentity::from)?;
         }
-        Ok(Self(
-            client_config(chain.clone(), key, Arc::new(roots))?,
-            chain.into(),
-        ))
+        let roots = Arc::new(roots);
+        Ok(Self {
+            config: client_config(chain.clone(), key, Arc::clone(&roots))?,
+            chain: chain.into(),
+            roots,
+            validity,
+        })
+    }
+
+    /// Checks that an instance with the same CAs would accept the certificate now.
+    pub fn verify(&self, usage: Usage) -> Result<(), IdentityError> {
+        verify(&self.chain, &self.roots, usage)
+            .map_err(|error| IdentityError::Untrusted(describe(&error)))
     }
 
     /// Whether the certificate is valid for a host.
     pub fn names(&self, host: &str) -> bool {
-        names(&self.1, host)
+        names(&self.chain, host)
     }
 }
 

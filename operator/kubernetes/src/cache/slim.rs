@@ -17,6 +17,7 @@ use serde_json::Value;
 use tandem_config::deployment;
 
 use crate::names::{CONTAINER, REPORTS_SUFFIX, SLICE_SERVICE, instance_of_volume};
+use crate::tls_stage;
 
 /// Field of a cached Service with the host of its load balancer.
 const LOAD_BALANCER: &str = "loadBalancer";
@@ -50,7 +51,7 @@ impl Cached for Pod {
                 .containers
                 .into_iter()
                 .filter(|one| one.name == CONTAINER)
-                .filter_map(|one| essentials(one, namespace))
+                .map(|one| essentials(one, namespace))
                 .collect(),
             ..PodSpec::default()
         });
@@ -78,23 +79,29 @@ pub(crate) fn claim_of(pod: &Pod) -> Option<&str> {
     Some(&volume.persistent_volume_claim.as_ref()?.claim_name)
 }
 
-/// Keeps the limits of a container, and the name of its deployment if that is in another namespace.
-fn essentials(container: Container, namespace: Option<&str>) -> Option<Container> {
+/// Keeps the image, the limits and the TLS stage of a container, and the name of its deployment if that is in another
+/// namespace.
+fn essentials(container: Container, namespace: Option<&str>) -> Container {
     let limits = container.resources.and_then(|all| all.limits);
     let resources = limits.map(|limits| ResourceRequirements {
         limits: Some(limits),
         ..ResourceRequirements::default()
     });
+    let all = container.args.iter().flatten();
+    let of_tls = all.filter(|it| tls_stage::ARGUMENTS.contains(&it.as_str()));
+    let args = Some(of_tls.cloned().collect::<Vec<_>>()).filter(|it| !it.is_empty());
     let elsewhere = container.env.into_iter().flatten().find(|variable| {
         let parts = variable.value.as_ref().and_then(|it| it.split_once('/'));
         variable.name == deployment::VARIABLE
             && parts.is_some_and(|(made_in, _)| Some(made_in) != namespace)
     });
-    (resources.is_some() || elsewhere.is_some()).then(|| Container {
+    Container {
+        image: container.image,
         resources,
+        args,
         env: elsewhere.map(|variable| vec![variable]),
         ..Container::default()
-    })
+    }
 }
 
 /// Whether a cached pod was restored from another namespace, so that its server has the deployment name of the

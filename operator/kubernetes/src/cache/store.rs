@@ -106,6 +106,20 @@ impl<K: Resource + Cached> Cache<K> {
         found
     }
 
+    /// Returns the objects of a namespace that have a label. Its cost grows with the number of resources.
+    pub(crate) fn labelled(&self, namespace: &str, label: &str, value: &str) -> Vec<Arc<K>> {
+        let objects = self.objects.read();
+        let near = objects.iter().filter(|(key, _)| key.namespace == namespace);
+        let all = near.flat_map(|(_, own)| own.values().filter_map(Entry::object));
+        let found = all.filter(|object| {
+            let labels = object.meta().labels.as_ref();
+            labels
+                .and_then(|all| all.get(label))
+                .is_some_and(|it| it == value)
+        });
+        found.cloned().collect()
+    }
+
     pub fn get(&self, key: &Key, name: &str) -> Option<Arc<K>> {
         let objects = self.objects.read();
         objects.get(key)?.get(name)?.object().cloned()

@@ -15,6 +15,7 @@ use tandem_operator_core::error::chain;
 use tandem_operator_core::journal::Journal;
 use tandem_operator_core::page::Board;
 use tandem_operator_core::reconcile::{Controller, Parts};
+use tandem_operator_core::resource::users_file;
 use tandem_operator_core::view::Announcer;
 use tandem_plan::fleet::{DUPLICATION_KEY, Fleet};
 use tandem_plan::{Kind, Request};
@@ -26,6 +27,7 @@ use super::metrics::Metrics;
 use super::publish::{Publisher, patch, patch_all, refuse};
 use super::secured;
 use super::sight::Sight;
+use super::warnings;
 use crate::cache::store::Key;
 use crate::decode::from_json;
 use crate::desired::Desired;
@@ -35,6 +37,7 @@ use crate::runtime::backend::KubernetesRuntime;
 use crate::runtime::password::Passwords;
 use crate::runtime::repair::Repairer;
 use crate::runtime::reports::ReportMap;
+use crate::runtime::salvage::Salvager;
 use crate::watch::decoded::Decoded;
 use crate::watch::stream;
 use crate::watch::world::{Listener, Scope, World};
@@ -108,6 +111,7 @@ impl Shared {
     /// Validates a resource, with the settings of the operator applied.
     fn read<K: Kind>(&self, object: &K) -> Result<(Fleet, Desired), Error> {
         let mut desired = Desired::read(object, &self.image)?;
+        desired.operator_namespace = self.world.client.default_namespace().into();
         let mut valid = desired.valid.clone();
         if !self.is_duplication_enabled {
             valid.derived_config.insert(DUPLICATION_KEY, "no".into());
@@ -331,8 +335,10 @@ fn secrets_of(desired: &Desired) -> Vec<String> {
         .secret_name
         .iter()
         .chain(&valid.link_secret)
+        .chain(&valid.users_secret)
         .chain(tls);
     used.cloned()
+        .chain([users_file::copy_name(&valid.name)])
         .chain([names::connection(&valid.name)])
         .collect()
 }
@@ -392,6 +398,7 @@ impl Start {
     async fn run<K: Kind>(self) {
         // Objects that are not listed yet would be mistaken for missing.
         self.runtime.world().listed(&self.key.namespace).await;
+        self.runtime.advance_tls();
         let mut tasks = JoinSet::new();
         let (announcer, announcements) = Announcer::channel();
         tasks.spawn(announce::publish(
@@ -432,6 +439,11 @@ impl Start {
             Arc::clone(&self.repair_due),
         );
         tasks.spawn(repairer.run());
+        tasks.spawn(warnings::announce(
+            self.specification.clone(),
+            announcer.clone(),
+            self.status.observed_generation,
+        ));
         let (status, latest) = watch::channel(self.status.clone());
         let api: Api<Decoded<K>> = self.runtime.world().api(Some(&self.key.namespace));
         let conditions = self.status.conditions.clone();
@@ -444,6 +456,7 @@ impl Start {
         let passwords = self.wait_for_secrets(&announcer, &status).await;
         let password = Arc::clone(&self.password);
         tasks.spawn(passwords.run(Arc::clone(&self.runtime), announcer.clone(), password));
+        tasks.spawn(Salvager::new(Arc::clone(&self.runtime), announcer.clone()).run());
         let panel = self
             .shared
             .board

@@ -24,6 +24,7 @@ use super::sight::Sight;
 use crate::cache::store::Key;
 use crate::names;
 use crate::runtime::backend::KubernetesRuntime;
+use crate::runtime::encryption;
 use crate::watch::decoded::Decoded;
 
 /// Interval between writes that update only times, ages and positions.
@@ -62,6 +63,7 @@ impl Publish for Publisher {
         self.runtime.report_volumes(status);
         status.operator_lease.clone_from(&self.lease);
         self.runtime.report_backups(&self.status.borrow(), status);
+        encryption::report(self.runtime.own(&desired), &self.status.borrow(), status);
         // A resource that was stopped on purpose must not raise alerts.
         if desired.valid.maintenance.hibernate {
             self.metrics.forget(&self.key);

@@ -248,7 +248,7 @@ fn pod_spec(
             .filter(|one| one.name == PASSWORD_VARIABLE)
             .map(|one| json!(one)),
     );
-    if let Some(tls) = &valid.tls {
+    if let Some(tls) = desired.dialled_tls() {
         mount(
             json!(pod::secret_volume("tls", &tls.secret_name)),
             CERTIFICATE,

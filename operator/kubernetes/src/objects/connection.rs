@@ -20,22 +20,22 @@ pub(crate) fn connection(
 ) -> Secret {
     let name = &desired.valid.name;
     let host = format!("{}.{}.svc", name.service(SUFFIX_RW), desired.key.namespace);
-    let scheme = authorities.map_or("redis", |_| "rediss");
+    // Applications move to `tls.uri` when they are ready for it, and not at their next restart.
+    let scheme = match &desired.valid.tls {
+        Some(tls) if !tls.allow_plaintext => "rediss",
+        _ => "redis",
+    };
     let login = password.map(|password| {
         format!(
             "default:{}@",
             utf8_percent_encode(password, NON_ALPHANUMERIC)
         )
     });
+    let address = format!("{}{host}:{PORT_REDIS}", login.unwrap_or_default());
+    let encrypted = authorities.map(|_| ("tls.uri", format!("rediss://{address}")));
     let texts = [
         ("type", "redis".to_string()),
-        (
-            "uri",
-            format!(
-                "{scheme}://{}{host}:{PORT_REDIS}",
-                login.unwrap_or_default()
-            ),
-        ),
+        ("uri", format!("{scheme}://{address}")),
         ("host", host),
         ("port", PORT_REDIS.to_string()),
         ("username", "default".into()),
@@ -51,7 +51,7 @@ pub(crate) fn connection(
             ("sentinel.nodes", nodes.join(",")),
         ]
     });
-    let texts = texts.into_iter().chain(sentinel);
+    let texts = texts.into_iter().chain(encrypted).chain(sentinel);
     let texts = texts.map(|(key, text)| (key.to_string(), ByteString(text.into_bytes())));
     let authorities = authorities.map(|bytes| (AUTHORITIES_KEY.to_string(), bytes.clone()));
     Secret {

@@ -21,6 +21,7 @@ use tandem_api::instances::{Auth, ImagePullPolicy, Metadata, Scheduling, Tls};
 use tandem_api::{GroupName, InstanceName, labels};
 use tandem_config::deployment::{self, LINK_SECRET_VARIABLE, PASSWORD_VARIABLE};
 use tandem_operator_core::instance_client::{AUTHORITIES_KEY, CERTIFICATE_KEY, PRIVATE_KEY_KEY};
+use tandem_operator_core::resource::{server_config, users_file};
 use tandem_plan::fleet::{GroupKind, HUB_KEY, Template};
 use tandem_plan::outcome::DesiredInstance;
 
@@ -33,6 +34,7 @@ use crate::names::{
     self, CONTAINER, EXTERNAL_OFFSET, POD, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_RW,
     PORT_SENTINEL, REVISION, REVISION_PARTS, ROLE_REPLICA, ZONE, selector, slot_labels,
 };
+use crate::tls_stage::TlsStage;
 
 /// Without it, the Cluster Autoscaler keeps the node of a pod whose controller it does not know.
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
@@ -40,9 +42,8 @@ const DATA: &str = "/data";
 const CONFIG: &str = "/etc/tandem";
 /// Mount path of the Secret of `spec.tls`. The kubelet renews the files, and the server reads them again.
 pub(super) const CERTIFICATE: &str = "/etc/tandem-tls";
-/// Mount point of the Secret of `spec.auth.usersSecretName`, which is renewed in the same way.
+/// Mount point of the operator's copy of `spec.auth.usersSecretName`, which is renewed in the same way.
 const USERS: &str = "/etc/tandem-users";
-const USERS_KEY: &str = "users.acl";
 /// Mode of the mounted Secret files, which the server reads through its group.
 const SECRET_MODE: i32 = 0o440;
 const HOST: &str = "kubernetes.io/hostname";
@@ -69,6 +70,11 @@ pub fn revision_parts(desired: &Desired, template: &Template) -> BTreeMap<&'stat
     // In a list, because an empty context differs from none.
     let security: Vec<_> = desired.valid.security_context.iter().collect();
     let key = Some(desired.valid.auth.key()).filter(|key| *key != PASSWORD_KEY);
+    // Only the stage decides whether a pod allows plaintext.
+    let tls = desired.served_tls().map(|tls| Tls {
+        allow_plaintext: false,
+        ..tls.clone()
+    });
     let parts = [
         // The operator's default image is not hashed: new pods use it, and existing pods are kept.
         ("image", json!(template.image)),
@@ -77,7 +83,8 @@ pub fn revision_parts(desired: &Desired, template: &Template) -> BTreeMap<&'stat
         ("auth", value(&desired.valid.secret_name)),
         ("secretKey", value(&key)),
         ("users", value(&desired.valid.users_secret)),
-        ("tls", value(&desired.valid.tls)),
+        ("tls", value(&tls)),
+        ("tlsStage", value(&desired.tls_stage.revision_name())),
         ("sentinel", value(&desired.valid.sentinel)),
         (
             "externalAccess",
@@ -213,7 +220,7 @@ fn container(desired: &Desired, template: &Template, instance: &DesiredInstance)
         ..ContainerPort::default()
     };
     let mut mounts = vec![mount("data", DATA, false), mount("config", CONFIG, true)];
-    if desired.valid.tls.is_some() {
+    if desired.served_tls().is_some() {
         mounts.push(mount("tls", CERTIFICATE, true));
     }
     if desired.valid.users_secret.is_some() {
@@ -303,7 +310,8 @@ fn arguments(desired: &Desired, instance: &DesiredInstance) -> Vec<String> {
         "--config".to_string(),
         format!("{CONFIG}/server.conf"),
     ];
-    let tls = desired.valid.tls.as_ref().map(encryption);
+    let tls = desired.served_tls();
+    let tls = tls.map(|tls| encryption(tls, desired.tls_stage));
     let plain_port = if tls.is_some() { 0 } else { PORT_REDIS };
     let fixed = [
         ("port", plain_port.to_string()),
@@ -319,10 +327,6 @@ fn arguments(desired: &Desired, instance: &DesiredInstance) -> Vec<String> {
     let group = desired.valid.group_of(&instance.name);
     let is_hub = group.is_some_and(|group| group.kind == GroupKind::Hub);
     let hub = is_hub.then(|| (HUB_KEY, "yes".to_string()));
-    let at_start = desired
-        .at_start
-        .iter()
-        .map(|(key, value)| (key.as_str(), value.clone()));
     let is_configured =
         |key: &str| desired.at_start.contains_key(key) || desired.live.contains_key(key);
     let silence = LINK_TIMEOUTS
@@ -331,25 +335,25 @@ fn arguments(desired: &Desired, instance: &DesiredInstance) -> Vec<String> {
         .map(|(key, value)| (key, value.to_string()));
     let given = fixed.into_iter().chain(tls.into_iter().flatten());
     let users = desired.valid.users_secret.as_ref();
-    let users = users.map(|_| ("aclfile", format!("{USERS}/{USERS_KEY}")));
+    let users = users.map(|_| ("aclfile", format!("{USERS}/{}", users_file::KEY)));
     let given = given.chain(hub).chain(open).chain(users);
     let given = given.chain(desired.valid.sentinel_config(PORT_SENTINEL));
     let external = desired.valid.external_access.as_ref();
     let given =
         given.chain(external.map(|_| ("external-port-offset", EXTERNAL_OFFSET.to_string())));
-    let all = given.chain(silence).chain(at_start);
+    let all = given.chain(silence);
     for (key, value) in all {
         arguments.extend([format!("--{key}"), value]);
     }
+    arguments.extend(server_config::arguments(&desired.at_start));
     arguments
 }
 
-/// Settings of an instance that encrypts all connections.
-fn encryption(tls: &Tls) -> [(&'static str, String); 6] {
+/// Settings of an instance that offers TLS.
+fn encryption(tls: &Tls, stage: TlsStage) -> Vec<(&'static str, String)> {
     let file = |key: &str| format!("{CERTIFICATE}/{key}");
-    [
+    let mut settings = vec![
         ("tls-port", PORT_REDIS.to_string()),
-        ("tls-replication", "yes".to_string()),
         ("tls-cert-file", file(CERTIFICATE_KEY)),
         ("tls-key-file", file(PRIVATE_KEY_KEY)),
         ("tls-ca-cert-file", file(AUTHORITIES_KEY)),
@@ -357,7 +361,14 @@ fn encryption(tls: &Tls) -> [(&'static str, String); 6] {
             "tls-auth-clients",
             tls.client_certificates.as_setting().to_string(),
         ),
-    ]
+    ];
+    if stage >= TlsStage::Dialling {
+        settings.push(("tls-replication", "yes".to_string()));
+    }
+    if stage < TlsStage::Required {
+        settings.push(("tls-allow-plaintext", "yes".to_string()));
+    }
+    settings
 }
 
 /// Settings that are variables, because servers of earlier releases would refuse them as arguments.
@@ -419,14 +430,13 @@ pub(super) fn secret_volume(name: &str, secret: &str) -> Volume {
 
 fn volumes(desired: &Desired, instance: &DesiredInstance) -> Vec<Volume> {
     let valid = &desired.valid;
-    let tls = valid
-        .tls
-        .iter()
+    let tls = desired
+        .served_tls()
         .map(|tls| secret_volume("tls", &tls.secret_name));
     let users = valid
         .users_secret
         .iter()
-        .map(|name| secret_volume("users", name));
+        .map(|_| secret_volume("users", &users_file::copy_name(&valid.name)));
     let volumes = [
         Volume {
             name: "data".into(),

@@ -4,10 +4,10 @@ use k8s_openapi::ByteString;
 use tandem_operator_core::instance_client::{AUTHORITIES_KEY, Identity};
 
 use super::backend::KubernetesRuntime;
+use super::encryption::{self, CertificateState};
 use super::owned::Owned;
-use super::secret;
 use crate::cache::store::Key;
-use crate::error::Error;
+use crate::error::{Error, sentence};
 
 /// The certificate of one resource, as last read.
 #[derive(Debug, Default)]
@@ -18,12 +18,31 @@ pub(crate) struct Certificate {
 }
 
 impl Certificate {
-    /// Reads the Secret if it has changed. A renewed certificate is used for new connections.
-    pub(crate) async fn keep(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
-        if let Some(identity) = self.read(runtime.own(&runtime.desired())).await? {
-            runtime.set_identity(identity);
+    /// Reads the Secret if it has changed, and returns whether it is usable. A renewed certificate is used for new
+    /// connections. An unusable Secret is an error only if the operator cannot connect without it.
+    pub(crate) async fn keep(&mut self, runtime: &KubernetesRuntime) -> Result<bool, Error> {
+        let desired = &*runtime.desired();
+        let Some(tls) = &desired.valid.tls else {
+            return Ok(true);
+        };
+        let mut identity = runtime.identity();
+        let outcome = match self.read(runtime.own(desired)).await {
+            Ok(renewed) => {
+                identity = renewed.or(identity);
+                identity
+                    .iter()
+                    .try_for_each(|it| encryption::verify(desired, tls, it))
+            }
+            Err(error @ (Error::NoCertificate { .. } | Error::Certificate { .. })) => Err(error),
+            Err(error) => return Err(error),
+        };
+        let is_unknown = identity.is_none();
+        let problem = outcome.as_ref().err().map(sentence);
+        runtime.set_certificate(CertificateState { identity, problem });
+        match outcome {
+            Err(error) if is_unknown && runtime.desired().dialled_tls().is_some() => Err(error),
+            outcome => Ok(outcome.is_ok()),
         }
-        Ok(())
     }
 
     /// Returns the certificate if it has changed since the last call.
@@ -34,23 +53,13 @@ impl Certificate {
         let Some(tls) = &desired.valid.tls else {
             return Ok(None);
         };
-        let (name, namespace) = (&tls.secret_name, &desired.key.namespace);
-        let key = Key::new(namespace.clone(), name.clone());
+        let key = Key::new(&desired.key.namespace, &tls.secret_name);
         let version = world.secret_version(&key);
         if version.is_some() && version == self.version {
             return Ok(None);
         }
-        let secret = secret::read(world, namespace, name).await?;
-        let secret = secret.ok_or_else(|| Error::NoCertificate {
-            secret: name.clone(),
-        })?;
-        let mut files = secret.data.unwrap_or_default();
-        let identity = Identity::read(&files);
-        let identity = identity.map_err(|source| Error::Certificate {
-            secret: name.clone(),
-            source,
-        })?;
-        self.authorities = files.remove(AUTHORITIES_KEY);
+        let (secret, identity) = encryption::read(Owned { world, desired }, tls).await?;
+        self.authorities = secret.data.unwrap_or_default().remove(AUTHORITIES_KEY);
         self.version = secret.metadata.resource_version;
         Ok(Some(identity))
     }

@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use super::backend::KubernetesRuntime;
 use super::certificate::Certificate;
 use super::secret::{self, Replacement, SecretValue};
+use super::users::Users;
 use crate::cache::store::Key;
 use crate::desired::Desired;
 use crate::earlier;
@@ -65,6 +66,7 @@ pub struct Passwords {
     certificate: Certificate,
     password: SecretValue,
     link: SecretValue,
+    users: Users,
     /// The current password, followed by older ones.
     known: Vec<String>,
     change: Change,
@@ -111,8 +113,24 @@ impl Passwords {
         runtime: &KubernetesRuntime,
         announcer: &Announcer,
     ) -> Result<bool, Error> {
+        let desired = runtime.desired();
+        let has_users = self
+            .users
+            .keep(runtime.own(&desired), runtime.writes())
+            .await;
+        runtime.report_users(self.users.obstacle.clone());
+        let has_credentials = self.keep_credentials(runtime, announcer).await?;
+        Ok(has_users && has_credentials)
+    }
+
+    /// Applies the certificate, the password and the link secret.
+    async fn keep_credentials(
+        &mut self,
+        runtime: &KubernetesRuntime,
+        announcer: &Announcer,
+    ) -> Result<bool, Error> {
         // The certificate comes first, because a password cannot be set on a TLS instance without it.
-        self.certificate.keep(runtime).await?;
+        let has_certificate = self.certificate.keep(runtime).await?;
         let desired = &*runtime.desired();
         // A paused resource gets no new Secrets and no new password.
         if desired.valid.pause && !self.known.is_empty() {
@@ -122,7 +140,7 @@ impl Passwords {
         self.read_password(runtime, desired, announcer).await?;
         let problems = [&self.password.problem, &self.link.problem];
         let problems: Vec<String> = problems.into_iter().flatten().cloned().collect();
-        let is_complete = problems.is_empty();
+        let is_complete = has_certificate && problems.is_empty();
         runtime.report_secrets(problems);
         if desired.valid.pause {
             return Ok(true);
@@ -264,10 +282,7 @@ impl Passwords {
     async fn publish(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
         let (desired, writes) = (&*runtime.desired(), runtime.writes());
         let password = self.known.first().map(String::as_str);
-        let (authorities, identity) = (
-            self.certificate.authorities.as_ref(),
-            runtime.access().identity,
-        );
+        let (authorities, identity) = (self.certificate.authorities.as_ref(), runtime.identity());
         let expected = objects::connection(desired, password, authorities, identity.as_ref());
         let (name, object) = (names::connection(&desired.valid.name), json!(expected));
         let version = runtime

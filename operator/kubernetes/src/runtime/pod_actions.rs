@@ -9,9 +9,11 @@ use tandem_operator_core::system::clock::unix_ms;
 use tandem_plan::outcome::DesiredInstance;
 use tandem_plan::placement::Place;
 
+use super::encryption;
 use super::nodes::read_pin;
 use super::owned::Owned;
 use super::secret;
+use super::users::check_copy;
 use crate::cache::slim::is_misplaced;
 use crate::error::Error;
 use crate::names::{self, CONTAINER, RESIZE_REFUSED, REVISION, REVISION_PARTS};
@@ -90,6 +92,7 @@ impl PodActions<'_> {
     pub(crate) async fn replace(self, instance: &DesiredInstance) -> Result<(), Error> {
         match self.own.pod(&instance.name) {
             Some(pod) => {
+                check_copy(self.own).await?;
                 self.check_next_pod(instance).await?;
                 self.delete(&pod, None).await
             }
@@ -228,6 +231,7 @@ impl PodActions<'_> {
                 return Err(Error::NoPassword { key, secret });
             }
         }
+        encryption::check_for_new_pod(self.own).await?;
         let pods: Api<Pod> = world.api(Some(&desired.key.namespace));
         let mut params = names::create_params();
         params.dry_run = true;

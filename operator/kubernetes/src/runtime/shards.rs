@@ -27,6 +27,7 @@ use tandem_proto::shards::Map;
 use tokio::sync::watch;
 
 use super::certificate::Certificate;
+use super::encryption::is_cluster_dialled;
 use super::entrances::Entrances;
 use super::growth::{Growth, Round, Stage, read_source};
 use super::owned::Owned;
@@ -165,7 +166,7 @@ impl KubernetesShards {
             Ok(None) => {}
             Ok(identity) => known.access.identity = identity,
             // The shards keep their certificate too, and report the problem.
-            Err(_) if known.access.identity.is_some() => {}
+            Err(_) if known.access.identity.is_some() || !is_cluster_dialled(own) => {}
             Err(error) => return Err(error),
         }
         let Some(name) = &valid.secret_name else {
@@ -418,7 +419,15 @@ impl ShardRuntime for KubernetesShards {
 
     async fn shards(&self) -> Result<BTreeMap<u32, ShardView>, Error> {
         let cluster = self.cluster();
-        let access = self.note("secrets", Box::pin(self.access(&cluster)).await)?;
+        // The pods show whether the shards offer TLS yet.
+        self.world.listed(&cluster.shared.key.namespace).await;
+        let mut access = self.note("secrets", Box::pin(self.access(&cluster)).await)?;
+        if !is_cluster_dialled(Owned {
+            world: &self.world,
+            desired: &cluster.shared,
+        }) {
+            access.identity = None;
+        }
         let view = |(number, shard): (u32, Arc<ShardObject>)| {
             // A shard that was paused by hand would not fail over during a move.
             let is_managed = !shard.spec.pause || cluster.shared.valid.pause;

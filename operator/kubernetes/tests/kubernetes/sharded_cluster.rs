@@ -95,6 +95,10 @@ fn the_rules_refuse_what_a_cluster_cannot_do() {
             .contains("cannot be removed")
     );
     assert_eq!(change(&plain, &of_single(&json!({"replicas": 1}))), Ok(()));
+    let both = of_single(&json!({"tls": {"secretName": "t", "allowPlaintext": true}}));
+    assert_eq!(change(&plain, &both), Ok(()));
+    assert_eq!(change(&both, &tls), Ok(()));
+    assert!(change(&both, &plain).is_err());
     for (to, part) in [
         (
             json!({"shards": 2, "partitions": 8}),
@@ -104,7 +108,7 @@ fn the_rules_refuse_what_a_cluster_cannot_do() {
             json!({"shards": 2, "template": {"doubleMaster": {}}}),
             "kind of the shards",
         ),
-        (tls, "tls and restoreFrom"),
+        (tls, "with tls.allowPlaintext"),
     ] {
         let refusal = change(&plain, &to).unwrap_err();
         assert!(refusal.contains(part), "{refusal}");

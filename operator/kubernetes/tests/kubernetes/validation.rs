@@ -60,9 +60,9 @@ fn each_rule_rejects_a_bad_object_and_accepts_a_similar_one() {
             "is set by the operator",
         ),
         (
-            json!({"config": {"maxmemory": "1gb", "maxmemry": "1gb"}}),
+            json!({"config": {"maxmemory": "1gb", "dir": "/x"}}),
             json!({"config": {"slave-priority": "5", "databases": "4"}}),
-            "unknown configuration key",
+            "`dir` is set by the operator",
         ),
         (probes(900), probes(1000), "at least twice probeIntervalMs"),
         (
@@ -138,10 +138,10 @@ fn every_key_of_the_operator_is_refused_and_every_other_one_passes() {
     let config = |key: &str| json!({"config": {key: "1"}});
     for key in OPERATOR_KEYS {
         let refused = created("dm", config(key)).expect_err(key);
-        assert!(refused.contains("is set by the operator"), "{refused}");
-        assert!(!refused.contains("unknown configuration key"), "{refused}");
+        let expected = format!("`{key}` is set by the operator");
+        assert!(refused.contains(&expected), "{refused}");
     }
-    for key in user_keys() {
+    for key in user_keys().chain(["appendonly", "save", "rename-command"]) {
         assert_eq!(created("dm", config(key)), Ok(()), "{key}");
     }
 }
@@ -165,8 +165,8 @@ fn settings_that_are_part_of_the_data_are_immutable() {
             "only be set when the resource is created",
         ),
         (json!({"auth": {}}), json!({}), "auth cannot be removed"),
-        (tls("one"), json!({}), "tls can only be set when"),
-        (json!({}), tls("one"), "tls can only be set when"),
+        (tls("one"), json!({}), "tls cannot be removed"),
+        (json!({}), tls("one"), "with tls.allowPlaintext"),
     ];
     for (from, to, message) in cases {
         let refused = changed(from.clone(), to.clone()).expect_err(&format!("{from} -> {to}"));
@@ -186,6 +186,10 @@ fn settings_that_are_part_of_the_data_are_immutable() {
         (ids(1), ids(1)),
         (from("s3://a"), from("s3://a")),
         (tls("one"), tls("two")),
+        (
+            json!({}),
+            json!({"tls": {"secretName": "one", "allowPlaintext": true}}),
+        ),
         (
             json!({"replicasPerMaster": 0}),
             json!({"replicasPerMaster": 5}),

@@ -13,7 +13,7 @@ use super::obstacles::add_obstacles;
 use super::state::GroupState;
 use super::status_input::StatusInput;
 use crate::contact::to_address;
-use crate::diagnosis::{trouble, why_silent};
+use crate::diagnosis::{trouble, why_silent, with_probe_error};
 use crate::election::{ElectionInput, refusal};
 use crate::observed::{InstanceObservation, Observed, Process};
 use crate::outcome::Waiting;
@@ -33,6 +33,7 @@ pub(super) fn build(
             state
                 .participants
                 .iter()
+                .filter(move |name| !name.is_successor() || state.instances.contains(name))
                 .map(move |name| member(input, state, name))
         })
         .collect();
@@ -110,6 +111,7 @@ pub(super) fn build(
         members,
         services,
         unused_volumes: Vec::new(),
+        unmerged_volumes: Vec::new(),
         waits_for: waits_for.iter().map(Waiting::to_string).collect(),
         last_failover: None,
         last_failure: None,
@@ -179,7 +181,8 @@ fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) 
         member.role = role_of_silent(seen, timing).into();
         if is_out_of_reach(name, input.observed, timing) {
             member.role = ROLE_UNREACHABLE.into();
-            member.reason = "does not answer the operator, but others see no failure".into();
+            let phrase = "does not answer the operator, but others see no failure";
+            member.reason = with_probe_error(phrase, seen);
         }
         member.writable = false;
         member.eligible = false;

@@ -323,7 +323,11 @@ impl Cluster {
             })?;
             access.passwords.push(password_in(&password).into());
         }
-        if let Some(tls) = &resource.spec.tls {
+        let status = resource.status.as_ref();
+        let encrypted = status.and_then(|it| it.condition(Tls::CONDITION));
+        if let Some(tls) = &resource.spec.tls
+            && encrypted.is_none_or(|it| it.reason != Tls::PREPARING)
+        {
             let data = self.secret(&tls.secret_name).await?;
             let identity = Identity::read(&data).map_err(|source| Error::Certificate {
                 secret: tls.secret_name.clone(),
