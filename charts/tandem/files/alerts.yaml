@@ -150,6 +150,26 @@ groups:
           summary: 'keys differ between {{ $labels.namespace }}/{{ $labels.pod }} and another instance'
           description: 'Both have the same writes. Neither copy was changed, and TANDEM STATUS names the keys.'
           runbook_url: 'RUNBOOKS#tandemcopiesdiffer'
+      - alert: TandemCertificateExpiring
+        expr: >-
+          min by (namespace, pod) (tandem_certificate_expiry_timestamp_seconds) - time() < clamp_max(min by (namespace, pod) (tandem_certificate_lifetime_seconds) / 5, 14 * 86400)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the certificate of {{ $labels.namespace }}/{{ $labels.pod }} is overdue for renewal'
+          description: 'The TLS certificate or its CA has less than 14 days and less than a fifth of its life left.'
+          runbook_url: 'RUNBOOKS#tandemcertificateexpiring'
+      - alert: TandemCertificateExpired
+        expr: >-
+          min by (namespace, pod) (tandem_certificate_expiry_timestamp_seconds) < time()
+        for: 0s
+        labels:
+          severity: critical
+        annotations:
+          summary: 'the certificate of {{ $labels.namespace }}/{{ $labels.pod }} has expired'
+          description: 'New connections of clients, other instances and the operator fail.'
+          runbook_url: 'RUNBOOKS#tandemcertificateexpired'
       - alert: TandemDiskSlow
         expr: >-
           max by (namespace, pod) (tandem_fsync_age_seconds) > 5 and sum by (namespace, pod) (tandem_log_unsynced_bytes) > 0

@@ -95,6 +95,24 @@
   silent: 4m
   fires: 5m
   labels: '{namespace="shop", pod="bad"}'
+- alert: TandemCertificateExpiring
+  series:
+    'tandem_certificate_expiry_timestamp_seconds{namespace="shop", pod="bad"}': 864000x30
+    'tandem_certificate_expiry_timestamp_seconds{namespace="shop", pod="short"}': 28800x30
+    'tandem_certificate_expiry_timestamp_seconds{namespace="shop", pod="long"}': 1296000x30
+    'tandem_certificate_lifetime_seconds{namespace="shop", pod="bad"}': 7776000x30
+    'tandem_certificate_lifetime_seconds{namespace="shop", pod="short"}': 86400x30
+    'tandem_certificate_lifetime_seconds{namespace="shop", pod="long"}': 31536000x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemCertificateExpired
+  series:
+    'tandem_certificate_expiry_timestamp_seconds{namespace="shop", pod="bad"}': 90x30
+    'tandem_certificate_expiry_timestamp_seconds{namespace="shop", pod="good"}': 9000x30
+  silent: 1m
+  fires: 2m
+  labels: '{namespace="shop", pod="bad"}'
 - alert: TandemDiskSlow
   series:
     'tandem_fsync_age_seconds{namespace="shop", pod="bad"}': 6x30
