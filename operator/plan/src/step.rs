@@ -9,7 +9,7 @@ use tandem_proto::status::quorum::{Preferences, Stamp, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Epoch, InstanceId, ServerId};
 
-pub use crate::placement::Place;
+use crate::placement::Place;
 
 /// An action on one instance. The epoch in a step is that of the claim it was planned under; the claim is read again
 /// before each disruptive step.
