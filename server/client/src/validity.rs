@@ -86,7 +86,7 @@ impl<'a> Fields<'a> {
 fn take<'a>(input: &mut &'a [u8], tag: u8) -> Option<&'a [u8]> {
     let whole: &'a [u8] = input;
     let (length, rest) = match whole.strip_prefix(&[tag])? {
-        [length @ 0..0x80, rest @ ..] | [0x81, length, rest @ ..] => (u16::from(*length), rest),
+        [length @ 0..=0x7f, rest @ ..] | [0x81, length, rest @ ..] => (u16::from(*length), rest),
         [0x82, high, low, rest @ ..] => (u16::from_be_bytes([*high, *low]), rest),
         _ => return None,
     };
