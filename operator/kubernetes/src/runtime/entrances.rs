@@ -126,7 +126,7 @@ impl Entrances {
                 json!({"ownerReferences": owners, "annotations": {EXTERNAL_CLIENTS: external}});
             match self.change_metadata(cluster, kind, &live, change).await {
                 Ok(_) => {
-                    tracing::info!(resource = %cluster.shared.key, kind, name, ?side, "sharing changed")
+                    tracing::info!(resource = %cluster.shared.key, kind, name, ?side, "sharing changed");
                 }
                 // `OwnerReferencesPermissionEnforcement` demands the permission to delete Secrets, which the operator
                 // lacks. The Secret is then created again after the source's deletion.

@@ -238,7 +238,7 @@ impl Round<'_> {
         match (side, &self.external) {
             (Some(Side::Internal), _) => {}
             (Some(Side::External), Some(address)) => {
-                variables.push((REDIRECT_VARIABLE, address.to_string()))
+                variables.push((REDIRECT_VARIABLE, address.to_string()));
             }
             (Some(Side::External), None) => {
                 state.message = format!(
