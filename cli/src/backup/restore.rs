@@ -62,7 +62,7 @@ pub(crate) async fn run(
         );
         full_status(&mut server).await?.cluster_id
     };
-    let plan = keep_alive(&mut server, plan(&archive, &selection, &own)).await?;
+    let plan = keep_alive(&mut server, Box::pin(plan(&archive, &selection, &own))).await?;
     view::put(&format!(
         "restoring backup {} into {}\n",
         plan.backup.id, endpoint.server
