@@ -16,19 +16,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::metadata::no_reserved_label;
-use super::services::{
-    ServiceType, TrafficPolicy, ranges_need_a_load_balancer, traffic_policy_needs_exposure,
-};
+use super::services::{ServiceType, TrafficPolicy, traffic_policy_needs_exposure};
 
 /// A Service for each instance, with the name of that instance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(
-    validation = ranges_need_a_load_balancer(),
-    validation = traffic_policy_needs_exposure(),
-    validation = Rule::new("!has(self.loadBalancerClass) || self.type == 'LoadBalancer'")
-        .message("loadBalancerClass needs type LoadBalancer"),
-)]
+#[x_kube(validation = traffic_policy_needs_exposure())]
 pub struct ExternalAccess {
     /// Type of the Services. Clients are given the address of the load balancer, or that of the instance's node. With
     /// ClusterIP, route to the Services yourself, and set `addresses`.

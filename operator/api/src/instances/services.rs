@@ -166,7 +166,7 @@ impl TrafficPolicy {
     }
 }
 
-pub(super) fn ranges_need_a_load_balancer() -> Rule {
+fn ranges_need_a_load_balancer() -> Rule {
     Rule::new(
         "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || \
          self.type == 'LoadBalancer'",

@@ -24,14 +24,15 @@ pub(super) async fn announce(
                  spec.networkPolicy.clients.",
             );
         }
-        // The definition refuses this, but a stored resource can predate that rule.
+        // Earlier releases accepted this, so the definition cannot refuse it.
         if let Some(access) = &fleet.external_access
             && access.kind != ServiceType::LoadBalancer
-            && !access.load_balancer_source_ranges.is_empty()
+            && (!access.load_balancer_source_ranges.is_empty()
+                || access.load_balancer_class.is_some())
         {
             warn(
-                "spec.externalAccess.loadBalancerSourceRanges has no effect without a load balancer. Use \
-                 spec.networkPolicy.clients instead.",
+                "spec.externalAccess.loadBalancerSourceRanges and loadBalancerClass have no effect without a load \
+                 balancer. Remove them, and use spec.networkPolicy.clients.",
             );
         }
         observed = fleet.generation;

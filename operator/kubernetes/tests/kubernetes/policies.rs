@@ -216,6 +216,104 @@ fn admission_may_add_to_policies_and_services_but_not_weaken_a_budget() {
 }
 
 #[test]
+fn named_clients_leave_no_rule_open_and_keep_the_operator_and_the_jobs() {
+    let app = json!({"podSelector": {"matchLabels": {"app": "shop"}}});
+    for named in [vec![], vec![app]] {
+        let policy = json!({"clients": named, "metricsFrom": named, "duplicationFrom": named});
+        let mut desired = desired(&json!({"networkPolicy": policy, "backup": {"url": "s3://b"}}));
+        desired.operator_namespace = "system".into();
+        let policy = child(&desired, "NetworkPolicy", "dm").value;
+        let mut rules = policy["spec"]["ingress"].as_array().unwrap().clone();
+        let remotes = objects::children::for_remotes(&desired);
+        rules.push(remotes[1].value["spec"]["ingress"][0].clone());
+        assert_eq!(rules.len(), 3 + named.len());
+        assert!(
+            rules.iter().all(|it| it["from"][0].is_object()),
+            "{rules:?}"
+        );
+
+        let (clients, own) = rules[0]["from"].as_array().unwrap().split_at(named.len());
+        assert_eq!(clients, named);
+        let operator = json!({
+            "namespaceSelector": {"matchLabels": {"kubernetes.io/metadata.name": "system"}},
+            "podSelector": {"matchLabels": {"tandem.dev/operator": "true"}},
+        });
+        assert_eq!(own[0], operator);
+        let names = [pod_of(&desired, "dm-a-0"), backup_pod(&desired)]
+            .map(|pod| pod["metadata"]["labels"]["app.kubernetes.io/name"].clone());
+        assert_eq!(
+            own[1]["podSelector"]["matchExpressions"][0]["values"],
+            json!(names)
+        );
+    }
+}
+
+/// Returns the patch for the `spec` of an object after the specification has changed.
+fn change_of(kind: &str, name: &str, from: &Value, to: &Value) -> Value {
+    let stored = child(&desired(from), kind, name).value;
+    let desired = desired(to);
+    let change = difference(&desired, &child(&desired, kind, name), &stored, 1);
+    change.unwrap()["spec"].clone()
+}
+
+#[test]
+fn an_empty_selector_of_a_client_differs_from_none() {
+    let near = json!({"networkPolicy": {"clients": [{"podSelector": {}}]}});
+    let mut all = near.clone();
+    all["networkPolicy"]["clients"][0]["namespaceSelector"] = json!({});
+    for (from, to) in [(&near, &all), (&all, &near)] {
+        let change = change_of("NetworkPolicy", "dm", from, to);
+        assert_eq!(
+            change["ingress"][0]["from"][0],
+            to["networkPolicy"]["clients"][0]
+        );
+    }
+}
+
+#[test]
+fn source_ranges_and_traffic_policies_follow_the_specification_once_it_states_them() {
+    let spec = |mut service: Value| {
+        service["type"] = "LoadBalancer".into();
+        json!({"auth": {}, "externalAccess": service, "services": {"rw": service, "ro": service, "a": service}})
+    };
+    let fields =
+        json!({"loadBalancerSourceRanges": ["192.0.2.0/24"], "externalTrafficPolicy": "Local"});
+    let defaults = json!({"loadBalancerSourceRanges": [], "externalTrafficPolicy": "Cluster"});
+    let open = spec(json!({}));
+    let closed = spec(fields.clone());
+    for name in ["dm-rw", "dm-ro", "dm-a", "dm-a-0"] {
+        assert_eq!(change_of("Service", name, &open, &closed), fields);
+        assert_eq!(change_of("Service", name, &closed, &open), defaults);
+    }
+
+    let desired = desired(&open);
+    let service = child(&desired, "Service", "dm-rw");
+    let mut edited = service.value.clone();
+    edited["spec"]["loadBalancerSourceRanges"] = json!(["192.0.2.0/24"]);
+    assert_eq!(difference(&desired, &service, &edited, 1), None);
+}
+
+#[test]
+fn a_restriction_that_would_have_no_effect_is_refused() {
+    let ranges = json!({"type": "NodePort", "loadBalancerSourceRanges": ["192.0.2.0/24"]});
+    let policy = json!({"type": "ClusterIP", "externalTrafficPolicy": "Local"});
+    let released = super::object(&json!({"externalAccess": ranges}));
+    crate::cel::validate_cel(&released).unwrap();
+    for (spec, part) in [
+        (json!({"services": {"rw": ranges}}), "Ranges needs"),
+        (json!({"services": {"duplication": policy}}), "Policy needs"),
+        (json!({"externalAccess": policy}), "Policy needs"),
+        (
+            json!({"networkPolicy": {"enabled": false, "clients": []}}),
+            "no effect",
+        ),
+    ] {
+        let refusal = crate::cel::validate_cel(&super::object(&spec)).unwrap_err();
+        assert!(refusal.to_string().contains(part), "{refusal}");
+    }
+}
+
+#[test]
 fn egress_rules_cover_replication_dns_other_clusters_and_the_store() {
     let spec =
         json!({"networkPolicy": {"egress": {"backupPorts": [9000]}}, "backup": {"url": "s3://b"}});
