@@ -141,7 +141,12 @@ fn fault(fleet: &Fleet, seen: &InstanceObservation) -> Option<String> {
         return Some("has ended".into());
     }
     let status = seen.fresh_status(&fleet.timing)?;
-    if is_out_of_space(status) {
+    // The end of a large copy can look like a lack of space.
+    let is_copying = status
+        .links
+        .iter()
+        .any(|it| it.state == LinkState::FullResync);
+    if !is_copying && fleet.timing.is_replacement_due(seen.full_ms) {
         return Some("has no room for the data".into());
     }
     let failed = status.poisoned.then_some("has a failed disk");
