@@ -22,7 +22,7 @@ impl Seeds {
     }
 
     /// Returns the requested seeds, or else the `fixed` ones. Those of a timed run are consecutive, so that the
-    /// resources take turns.
+    /// resources take turns, and at least as many as the fixed ones.
     pub fn or(&self, fixed: Vec<u64>) -> Box<dyn Iterator<Item = u64>> {
         match (self.first, self.duration) {
             (None, None) => Box::new(fixed.into_iter()),
@@ -30,7 +30,10 @@ impl Seeds {
             (first, Some(duration)) => {
                 let first = first.unwrap_or_else(|| fastrand::u32(..).into());
                 let begun = Instant::now();
-                Box::new((first..=u64::MAX).take_while(move |_| begun.elapsed() < duration))
+                let count_min = fixed.len() as u64;
+                let is_due =
+                    move |seed: &u64| seed - first < count_min || begun.elapsed() < duration;
+                Box::new((first..=u64::MAX).take_while(is_due))
             }
         }
     }

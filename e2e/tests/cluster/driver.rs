@@ -19,11 +19,15 @@ use anyhow::{Context as _, Result, ensure};
 use fastrand::Rng;
 use tandem_e2e::cluster::{Operator, Stage};
 use tandem_e2e::driver::{Seeds, modules};
+use tandem_e2e::story::Story;
 
 use evidence::Evidence;
 use fault::Fault;
 use load::Load;
 use world::{Kind, World};
+
+/// Ends a run in which nothing works, for example because there is no cluster.
+const FAILED_SEEDS_MAX: u32 = 5;
 
 #[test]
 #[ignore = "needs a cluster"]
@@ -34,34 +38,58 @@ fn random_faults_heal_without_a_person() -> Result<()> {
     let faults = selected("TANDEM_DRIVER_FAULT", &Fault::ALL)?;
     let kind_count = kinds.len() as u32;
     let begun = Instant::now();
-    let mut failures = Vec::new();
+    let mut outcomes = Vec::new();
+    let mut failed_count = 0;
     for (seed, turn) in seeds.or((0..u64::from(kind_count)).collect()).zip(1_u32..) {
-        let kind = kinds[seed as usize % kinds.len()];
         // Each resource gets its share of a timed run.
-        let end = seeds
-            .duration
-            .map(|all| begun + all * turn.min(kind_count) / kind_count);
-        let stage = Stage::begin(&format!("driver {seed}"))?;
-        stage.cluster().ensure_built_in()?;
-        let evidence = Evidence::collect(&stage)?;
-        let operator = Operator::install(&stage)?;
-        let mut random = Rng::with_seed(seed);
-        let mut world = World::draw(&stage, &operator, &evidence, kind, &mut random)?;
-        let faults = faults
-            .clone()
-            .unwrap_or_else(|| Fault::shuffled(&mut random));
-        evidence.note(format_args!("seed {seed}: {kind:?}, {faults:?}"));
-        if let Err(error) = play(&mut world, &faults, end, &mut random) {
-            evidence.note(format_args!("seed {seed} FAILED: {error:#}"));
-            world.save();
-            let kept = evidence.keep().display();
-            failures.push(format!(
-                "TANDEM_DRIVER_SEED={seed} TANDEM_DRIVER_RESOURCE={kind:?}: {error}; see {kept}"
-            ));
+        let share = seeds.duration.map(|all| all / kind_count);
+        let end = share.map(|it| begun + it * turn.min(kind_count));
+        let kind = kinds[seed as usize % kinds.len()];
+        let played = play_seed(seed, kind, faults.as_deref(), end);
+        failed_count += u32::from(played.is_err());
+        let outcome = match played {
+            Ok(passed) => format!("passed {passed:?}"),
+            Err(error) => format!("FAILED: {error:#}"),
+        };
+        outcomes.push(format!(
+            "TANDEM_DRIVER_SEED={seed} TANDEM_DRIVER_RESOURCE={kind:?} {outcome}"
+        ));
+        if failed_count == FAILED_SEEDS_MAX {
+            break;
         }
     }
-    ensure!(failures.is_empty(), "{failures:#?}");
+    let story = Story::begin();
+    for outcome in outcomes {
+        story.says(outcome);
+    }
+    ensure!(
+        failed_count == 0,
+        "to repeat a failed seed, add its variables to those of this run"
+    );
     Ok(())
+}
+
+/// Plays a seed in a namespace of its own, and returns the faults that it has passed.
+fn play_seed(
+    seed: u64,
+    kind: Kind,
+    faults: Option<&[Fault]>,
+    end: Option<Instant>,
+) -> Result<Vec<Fault>> {
+    let stage = Stage::begin(&format!("driver {seed}"))?;
+    stage.cluster().ensure_built_in()?;
+    let evidence = Evidence::collect(&stage)?;
+    let operator = Operator::install(&stage)?;
+    let mut random = Rng::with_seed(seed);
+    let mut world = World::draw(&stage, &operator, &evidence, kind, &mut random)?;
+    let faults = faults.map_or_else(|| Fault::shuffled(&mut random), <[Fault]>::to_vec);
+    evidence.note(format_args!("seed {seed}: {kind:?}, {faults:?}"));
+    let played = play(&mut world, &faults, end, &mut random);
+    if let Err(error) = &played {
+        evidence.note(format_args!("seed {seed} FAILED: {error:#}"));
+        world.save();
+    }
+    played.with_context(|| format!("see {}", evidence.keep().display()))
 }
 
 /// Returns the values that a variable names, separated by commas.
@@ -77,7 +105,12 @@ fn selected<T: Copy + Debug>(variable: &str, all: &[T]) -> Result<Option<Vec<T>>
 }
 
 /// Starts the resource, and plays one round for each fault. Only the first round can begin after `end`.
-fn play(world: &mut World, faults: &[Fault], end: Option<Instant>, random: &mut Rng) -> Result<()> {
+fn play(
+    world: &mut World,
+    faults: &[Fault],
+    end: Option<Instant>,
+    random: &mut Rng,
+) -> Result<Vec<Fault>> {
     if Fault::needs_tls(faults).unwrap_or_else(|| random.bool()) {
         world.enable_tls(false)?;
         world.encrypt_clients()?;
@@ -90,17 +123,17 @@ fn play(world: &mut World, faults: &[Fault], end: Option<Instant>, random: &mut 
         let begun = Instant::now();
         world.evidence.note(&title);
         if let Err(error) = round(world, &mut load, number, *fault, &mut random.fork()) {
-            load.stop(world)?;
+            load.stop(world).ok();
             return Err(error.context(title));
         }
         world
             .evidence
             .note(format_args!("{title}: passed, {:.0?}", begun.elapsed()));
         if end.is_some_and(|it| Instant::now() >= it) {
-            break;
+            return Ok(faults[..=number].to_vec());
         }
     }
-    Ok(())
+    Ok(faults.to_vec())
 }
 
 fn round(

@@ -9,6 +9,7 @@ use kube::ResourceExt as _;
 use tandem_e2e::cluster::deployed::HEAL_LIMIT;
 use tandem_e2e::cluster::{pod_address, wait_until};
 use tandem_e2e::driver::health::REPORT_LIMIT;
+use tandem_proto::status::LinkState;
 
 use super::check;
 use super::load::Load;
@@ -104,6 +105,10 @@ impl Fault {
                 stage.hang(&Victim::draw(world, random)?.pod)?;
                 check::is_reported(world)?;
                 load.wait_for_more()?;
+                if random.bool() {
+                    world.evidence.note("  it hangs until it is restarted");
+                    check::heals(world, false)?;
+                }
             }
             Self::NewAddress => change_address(world, random)?,
             Self::Drain => {
@@ -179,7 +184,19 @@ fn change_address(world: &World, random: &mut Rng) -> Result<()> {
         world.evidence.note("  without an operator");
         world.operator.scale(0)?;
     }
+    let before = world.client_of_pod(&world.stage.get(&pod)?)?;
     world.stage.kill_sandbox(&pod)?;
+    wait_until("it rejoins with another address", HEAL_LIMIT, || {
+        let now = world.client_of_pod(&world.stage.get(&pod)?)?;
+        ensure!(now != before, "it has the same address");
+        let status = now.status()?;
+        let follows = status
+            .links
+            .iter()
+            .any(|it| it.state == LinkState::Streaming);
+        ensure!(follows || status.writable, "{status:?}");
+        Ok(())
+    })?;
     wait_until("clients are served", HEAL_LIMIT, || {
         check::accepts_writes(&copies)
     })

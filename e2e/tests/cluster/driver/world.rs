@@ -281,6 +281,10 @@ impl<'a> World<'a> {
         Ok(all)
     }
 
+    pub(super) fn client_of_pod(&self, pod: &Pod) -> Result<Instance> {
+        self.client_of(SocketAddr::new(pod_address(pod)?, PORT))
+    }
+
     fn client_of(&self, server: SocketAddr) -> Result<Instance> {
         let instance = match &self.tunnels {
             Some(tunnels) => Instance::at(tunnels.port_to(server)?),
@@ -306,7 +310,7 @@ impl<'a> World<'a> {
         self.evidence.save_all::<PersistentVolumeClaim>();
         self.evidence.save_all::<Event>();
         let ask = |pod: &Pod| -> Result<Value> {
-            let client = self.client_of(SocketAddr::new(pod_address(pod)?, PORT))?;
+            let client = self.client_of_pod(pod)?;
             Ok(
                 json!({"client": client.to_string(), "status": client.status_within(PROBE_TIMEOUT)?}),
             )
