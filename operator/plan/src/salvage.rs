@@ -34,7 +34,7 @@ pub struct Recipients {
     pub replicas: Vec<Option<InstanceStatus>>,
 }
 
-/// Compares the status of the server on the old volume with those of its group.
+/// Compares the status of the server on the old volume with later ones of its group.
 pub fn progress(old: &InstanceStatus, group: &Recipients) -> Progress {
     let primary = &group.primary;
     if !primary.role.is_primary() || !primary.eligible || primary.quorum.is_some() {
@@ -46,7 +46,8 @@ pub fn progress(old: &InstanceStatus, group: &Recipients) -> Progress {
     if old.epoch > primary.epoch {
         return Progress::Waiting("it knows a later epoch than the master");
     }
-    let has_all = |other: &InstanceStatus| has_merged(other, old, old.server_id, primary.epoch);
+    let has_all =
+        |other: &InstanceStatus| has_merged(other, old, old.server_id, primary.epoch.next());
     if !old.role.is_primary() && has_all(primary) {
         // The volume is never read again, so the writes must survive the loss of the primary.
         if group.replicas.is_empty() || group.replicas.iter().flatten().any(has_all) {
