@@ -103,7 +103,12 @@ impl Copier {
                         "handed over: writes paused for {time} ms, and clients are redirected now\n"
                     ));
                     // Clients can load scripts until they are redirected, even during the pause.
-                    copy_scripts(&mut self.source, &mut self.target, &mut scripts).await?;
+                    let last = copy_scripts(&mut self.source, &mut self.target, &mut scripts);
+                    if let Err(error) = last.await {
+                        view::complain(&format!(
+                            "warning: the newest scripts may be missing: {error:#}\n"
+                        ));
+                    }
                     return self.target.ask(&[b"DEL", MARK]).await.map(drop);
                 }
                 Err(reason) => view::put(&format!("not handed over yet: {reason}\n")),

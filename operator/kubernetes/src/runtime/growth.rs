@@ -164,7 +164,9 @@ impl Round<'_> {
             .map(|it| side_of_clients(self.source, &it.spec));
         if !state.stage.is_copied() {
             // The source may be deleted as soon as the Job has ended, so the sharing comes first.
-            if let Some(source) = &found {
+            if let Some(source) = &found
+                && state.stage != Stage::CopyFailed
+            {
                 self.entrances
                     .share(self.cluster, &source.metadata, side)
                     .await?;
@@ -181,6 +183,12 @@ impl Round<'_> {
                 };
                 self.entrances
                     .share(self.cluster, &source.metadata, side)
+                    .await
+            }
+            // `growFrom` can be removed now, and the Services must never lead to a partial copy.
+            (Some(source), Stage::CopyFailed) => {
+                self.entrances
+                    .share(self.cluster, &source.metadata, None)
                     .await
             }
             (None, Stage::HandedOver) => {
@@ -305,6 +313,9 @@ impl Round<'_> {
         let found = secret::read(self.world, namespace, &connection_of(self.source)).await;
         let found = found.map_err(|error| chain(&error))?;
         let mut access = self.access.clone();
+        if source.spec.tls.as_ref().is_none_or(|it| it.allow_plaintext) {
+            access.identity = None;
+        }
         access.passwords = found
             .iter()
             .filter_map(|it| secret::text(it, "password"))
