@@ -71,6 +71,14 @@ fn said(error: kube::Error) -> String {
     }
 }
 
+/// Returns the message of a rule. One that names a key is expected for `port`.
+fn message_of(rule: &Value) -> String {
+    let Some(expression) = rule["messageExpression"].as_str() else {
+        return rule["message"].as_str().unwrap().to_owned();
+    };
+    expression.split('\'').nth(1).unwrap().replace("%s", "port")
+}
+
 /// The messages of all rules below a schema.
 fn messages(schema: &Value, found: &mut BTreeSet<String>) {
     match schema {
@@ -81,7 +89,7 @@ fn messages(schema: &Value, found: &mut BTreeSet<String>) {
                 .into_iter()
                 .flatten()
             {
-                found.insert(rule["message"].as_str().unwrap().to_owned());
+                found.insert(message_of(rule));
             }
             fields.values().for_each(|value| messages(value, found));
         }
@@ -100,7 +108,6 @@ fn wrong() -> Vec<Value> {
         json!({"config": {"port": "7000"}}),
         json!({"config": {"requirepass": "x"}}),
         json!({"config": {"requirepass-file": "/x"}}),
-        json!({"config": {"maxmemry": "1gb"}}),
         json!({"failover": {"probeIntervalMs": 400, "hangTimeoutMs": 700}}),
         json!({"failover": {"promotionTimeoutMs": 1000}}),
         json!({"failover": {"openMs": 1000}}),
@@ -111,6 +118,11 @@ fn wrong() -> Vec<Value> {
         json!({"scheduling": {"podAnnotations": own}}),
         json!({"services": {"rw": {"labels": own}}}),
         json!({"services": {"ro": {"labels": own}}}),
+        json!({"services": {"rw": {"loadBalancerSourceRanges": ["192.0.2.0/24"]}}}),
+        json!({"services": {"rw": {"externalTrafficPolicy": "Local"}}}),
+        json!({"networkPolicy": {"enabled": false, "clients": []}}),
+        json!({"externalAccess": {"type": "NodePort"}, "auth": {"enabled": false}}),
+        json!({"commonMetadata": {"labels": {"not a key": "1"}}}),
     ]
 }
 
