@@ -23,12 +23,16 @@ use crate::objects::budgets::Surplus;
 
 /// Time for which the budget stays raised. Kubernetes watches pods and budgets separately, and must see the labels first.
 const SETTLE_TIME: Duration = Duration::from_secs(10);
+/// Longest wait for the budget. If a policy refuses the change, the real primary must still get its protection.
+const BUDGET_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// The moves of the role labels of one resource.
 #[derive(Debug, Default)]
 pub(super) struct RoleLabels {
     /// The last time at which a move was unfinished.
     moving_at: Mutex<Option<Instant>>,
+    /// The time since which a new primary has lacked its label.
+    waiting_since: Mutex<Option<Instant>>,
     /// The surplus at the last plan.
     known: Mutex<Surplus>,
 }
@@ -38,11 +42,13 @@ impl RoleLabels {
     pub(super) fn order(&self, own: Owned<'_>, repairs: &mut Vec<Repair>) {
         let labelled = labelled_primaries(own);
         let promoted: Vec<InstanceName> = repairs.iter().filter_map(promoted_by).collect();
+        let since = self.waiting_since.lock().unwrap_or_else(Instant::now);
+        *self.waiting_since.lock() = (!promoted.is_empty()).then_some(since);
         let mut waiting = BTreeSet::new();
         for new in &promoted {
             for old in labelled.iter().filter(|it| it.group() == new.group()) {
                 waiting.insert(old.as_str());
-                if !is_budget_raised(own) {
+                if !is_budget_raised(own) && since.elapsed() < BUDGET_WAIT_MAX {
                     waiting.insert(new.as_str());
                 }
             }

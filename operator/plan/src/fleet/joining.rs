@@ -63,7 +63,11 @@ fn is_filling(
     }
     let received = |it: &InstanceStatus| total_records(it) - records_from(it, own_id);
     let all = received(source);
-    let held = readers(member, observed).map(received).min().unwrap_or(0);
+    // A replica must not keep clients from the only master that works.
+    let held = match peer.decision.state.serving() {
+        Some(_) => readers(member, observed).map(received).min().unwrap_or(0),
+        None => received(status),
+    };
     let link = link_between(fleet, member, peer, observed);
     let is_copying = link.is_some_and(|it| it.state == LinkState::FullResync);
     held == 0 || (is_copying && held < all) || (is_new && !is_nearly_all(held, all))
