@@ -26,7 +26,7 @@ pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Obser
             (name, observation)
         })
         .collect();
-    Ok(Observed {
+    let mut observed = Observed {
         instances,
         claims,
         services: runtime.services(),
@@ -38,5 +38,7 @@ pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Obser
         obstacles: runtime.obstacles(),
         room: runtime.room(),
         shard_groups: runtime.shard_groups(),
-    })
+    };
+    observed.forget_former_successors();
+    Ok(observed)
 }

@@ -217,6 +217,18 @@ impl InstanceObservation {
 }
 
 impl Observed {
+    /// Drops the last answer of each successor that has handed over its volume. The next successor has the same name,
+    /// and would be taken for the replica that now runs on that volume.
+    pub fn forget_former_successors(&mut self) {
+        let id = |name: &InstanceName| Some(&self.last_status(name)?.instance_id);
+        let is_former =
+            |name: &&InstanceName| name.predecessor().is_some_and(|it| id(&it) == id(name));
+        let former: Vec<InstanceName> = self.instances.keys().filter(is_former).cloned().collect();
+        for name in former {
+            self.instances.entry(name).and_modify(|it| it.answer = None);
+        }
+    }
+
     /// Returns the status of an instance that has answered recently.
     pub fn fresh_status(&self, name: &InstanceName, timing: &Timing) -> Option<&InstanceStatus> {
         self.instances.get(name)?.fresh_status(timing)

@@ -135,6 +135,11 @@ impl PodActions<'_> {
                 .await?;
             return self.stop(name).await;
         }
+        if avoid.is_empty() {
+            // The new volume may fill up like the old one.
+            self.annotate(&old, json!({MOVED_AT: unix_ms().to_string()}))
+                .await?;
+        }
         let claim = volumes::of_successor(&self.own.all_volumes(), name);
         tracing::info!(instance = %name, %claim, ?avoid, "creating a successor");
         self.ensure_volume(instance, claim.clone()).await?;

@@ -100,11 +100,11 @@ async fn a_replica_restarts_on_the_claim_of_its_successor_any_number_of_times() 
 async fn a_cancelled_move_keeps_the_volume_and_pauses_only_if_it_has_used_another() {
     let replica = Replica::start().await;
     let runtime = &replica.fixture.runtime;
-    replica.begin_move(&[]).await;
+    replica.begin_move(&[Place::Zone("x".into())]).await;
     replica.stop_successor().await;
     assert!(!replica.is_paused());
 
-    replica.begin_move(&[]).await;
+    replica.begin_move(&[Place::Zone("x".into())]).await;
     assert_eq!(replica.claim_of("dm-a-101"), "data-dm-a-1.1");
     let bound = json!({"spec": {"volumeName": "pv"}});
     replica.server.change(CLAIMS, "data-dm-a-1.1", &bound);

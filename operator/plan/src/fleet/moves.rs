@@ -131,7 +131,9 @@ fn hand_over(
             && primary.leader()?.in_sync.contains(&new.instance_id)
     } else {
         let status = old.fresh_status(&fleet.timing)?;
-        !status.role.is_primary() && has_merged(primary, status, group.spec.server_id, claim.epoch)
+        let has_its_writes =
+            |other: &InstanceStatus| has_merged(other, status, group.spec.server_id, claim.epoch);
+        !status.role.is_primary() && has_its_writes(primary) && has_its_writes(new)
     };
     let is_steady = group.decision.claim.is_none() && primary.eligible;
     // A pod that was evicted meanwhile may have no node.

@@ -21,6 +21,10 @@ use crate::observed::{InstanceObservation, Observed, defect, is_out_of_space, li
 
 /// Lag up to which a successor has caught up. Under write load, some records are always in flight.
 const LAG_MS_MAX: u64 = 2000;
+/// The same in records, for a link that is younger than that.
+const LAG_RECORDS_MAX: u64 = 10_000;
+/// Time without contact with its primary after which a successor is given up.
+const UNLINKED_MS_MAX: u64 = 600_000;
 
 /// The successor in a group.
 #[derive(Debug)]
@@ -149,6 +153,10 @@ fn fault(fleet: &Fleet, seen: &InstanceObservation) -> Option<String> {
     if !is_copying && fleet.timing.is_replacement_due(seen.full_ms) {
         return Some("has no room for the data".into());
     }
+    let contacts_ms = status.links.iter().filter_map(|it| it.last_contact_ms);
+    if contacts_ms.min().unwrap_or(status.uptime_ms) >= UNLINKED_MS_MAX {
+        return Some("cannot reach its master".into());
+    }
     let failed = status.poisoned.then_some("has a failed disk");
     failed.or(defect(status)).map(String::from)
 }
@@ -200,4 +208,5 @@ fn has_caught_up(status: &InstanceStatus, claim: &Claim, observed: &Observed) ->
     status.is_complete()
         && status.epoch == claim.epoch
         && link.is_some_and(|it| it.state == LinkState::Streaming && it.lag_ms <= LAG_MS_MAX)
+        && link.is_some_and(|it| it.lag_records <= LAG_RECORDS_MAX)
 }

@@ -144,6 +144,14 @@ fn a_useless_successor_returns_its_seat_and_is_then_stopped() {
 }
 
 #[test]
+fn a_second_successor_is_not_taken_for_the_first() {
+    let drained = FILLED.replace("n3", "n3, leaving: drained");
+    let silent = format!("{drained}, directory: sm-a-1, age: 90000");
+    let plan = moving(&silent, Observed::forget_former_successors);
+    assert_eq!(steps(&plan), ["stop sm-a-101"]);
+}
+
+#[test]
 fn in_async_mode_a_successor_replaces_the_replica_and_is_never_promoted() {
     let plan = |primary: &str| {
         single_plan_of(&format!(
