@@ -45,7 +45,7 @@ impl Users {
             source: source.and_then(version),
             copy: version(&copy_name(&desired.valid.name)),
         };
-        if source.is_none() && versions.copy.is_none() {
+        if source.is_none() && (versions.copy.is_none() || desired.valid.pause) {
             *self = Self::default();
             return true;
         }
