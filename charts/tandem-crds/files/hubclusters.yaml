@@ -731,10 +731,8 @@ spec:
                 maxProperties: 64
                 type: object
                 x-kubernetes-validations:
-                - message: this key is set by the operator; remove it from spec.config
-                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
-                - message: unknown configuration key; docs/reference/configuration.md lists the valid keys
-                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','cluster-emulation','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','audit-rate','conflict-journal-entries','conflict-journal-values','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+                - messageExpression: "'`%s` is set by the operator; remove it from spec.config'.format([['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','tls-allow-plaintext','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','user'].filter(k, k in self)[0]])"
+                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','tls-allow-plaintext','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','user']))
               externalAccess:
                 description: |-
                   Lets Sentinel and cluster clients connect from outside of Kubernetes. It needs a password. Adding or
@@ -783,6 +781,14 @@ spec:
                     description: Additional annotations, for example for a load balancer. `{instance}` in a value stands for the name.
                     maxProperties: 32
                     type: object
+                  externalTrafficPolicy:
+                    description: "`Local` preserves the addresses of the clients. Defaults to `Cluster`."
+                    enum:
+                    - Cluster
+                    - Local
+                    - null
+                    nullable: true
+                    type: string
                   labels:
                     additionalProperties:
                       type: string
@@ -814,6 +820,13 @@ spec:
                 required:
                 - type
                 type: object
+                x-kubernetes-validations:
+                - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                  rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                  rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
+                - message: loadBalancerClass needs type LoadBalancer
+                  rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
               extras:
                 default: {}
                 description: Environment variables, sidecars and volumes to add to the pods. Ignored by `tandem local`.
@@ -945,8 +958,9 @@ spec:
                   replaceLostAfterMs:
                     default: 600000
                     description: |-
-                      Time that a node can be away before its instances get new volumes on other nodes, provided that the others have
-                      all their writes. A local volume on a node that is deleted or out of service is replaced at once. 0 disables both.
+                      Time that a node can be away, or a replica full, before the instance gets a new volume. It also limits the wait of
+                      a scale-down for a stuck replica. A local volume on a node that is deleted or out of service is replaced at
+                      once. 0 disables all of these.
                     maximum: 604800000.0
                     minimum: 0.0
                     type: integer
@@ -2218,6 +2232,14 @@ spec:
                           description: Additional annotations, for example for a load balancer.
                           maxProperties: 32
                           type: object
+                        externalTrafficPolicy:
+                          description: "`Local` preserves the addresses of external clients. Defaults to `Cluster`."
+                          enum:
+                          - Cluster
+                          - Local
+                          - null
+                          nullable: true
+                          type: string
                         labels:
                           additionalProperties:
                             type: string
@@ -2227,6 +2249,12 @@ spec:
                           x-kubernetes-validations:
                           - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                             rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                        loadBalancerSourceRanges:
+                          description: The networks from which a load balancer accepts clients, such as `192.0.2.0/24`. By default, it accepts all.
+                          items:
+                            type: string
+                          maxItems: 64
+                          type: array
                         type:
                           default: ClusterIP
                           description: Service type.
@@ -2236,6 +2264,11 @@ spec:
                           - LoadBalancer
                           type: string
                       type: object
+                      x-kubernetes-validations:
+                      - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                        rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                      - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                        rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                   required:
                   - name
                   type: object
@@ -2258,9 +2291,141 @@ spec:
                 default:
                   enabled: true
                 description: |-
-                  NetworkPolicy that restricts the replication port to the pods of this resource. The client port stays
-                  open.
+                  NetworkPolicy that restricts the replication port to the pods of this resource, and the other ports to
+                  the peers that you name. `tandem local` listens on the loopback interface only.
                 properties:
+                  clients:
+                    description: |-
+                      The peers that may connect, besides the operator and Tandem's pods in this namespace. Without this field,
+                      everyone may, even in a namespace that denies ingress. An empty list leaves the choice to your own policies.
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    nullable: true
+                    type: array
+                  duplicationFrom:
+                    description: The peers that may reach the port for other clusters. Defaults to everyone; they need a certificate.
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    nullable: true
+                    type: array
                   egress:
                     description: |-
                       Adds egress rules, for a namespace that denies egress. The pods can then reach only each other, DNS, the
@@ -2292,7 +2457,75 @@ spec:
                     default: true
                     description: Whether the operator creates the network policies.
                     type: boolean
+                  metricsFrom:
+                    description: The peers that may read the metrics, and reach the ports of sidecars. Defaults to `clients`.
+                    items:
+                      properties:
+                        ipBlock:
+                          properties:
+                            cidr:
+                              type: string
+                            except:
+                              items:
+                                type: string
+                              type: array
+                          required:
+                          - cidr
+                          type: object
+                        namespaceSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                        podSelector:
+                          properties:
+                            matchExpressions:
+                              items:
+                                properties:
+                                  key:
+                                    type: string
+                                  operator:
+                                    type: string
+                                  values:
+                                    items:
+                                      type: string
+                                    type: array
+                                required:
+                                - key
+                                - operator
+                                type: object
+                              type: array
+                            matchLabels:
+                              additionalProperties:
+                                type: string
+                              type: object
+                          type: object
+                      type: object
+                    maxItems: 64
+                    nullable: true
+                    type: array
                 type: object
+                x-kubernetes-validations:
+                - message: clients, metricsFrom and duplicationFrom have no effect unless enabled is true
+                  rule: "!has(self.clients) && !has(self.metricsFrom) && !has(self.duplicationFrom) || self.enabled"
               pause:
                 description: "Suspends reconciliation: the operator updates the status, but changes nothing, not even on a failure."
                 type: boolean
@@ -2961,6 +3194,14 @@ spec:
                         description: Additional annotations, for example for a load balancer.
                         maxProperties: 32
                         type: object
+                      externalTrafficPolicy:
+                        description: "`Local` preserves the addresses of external clients. Defaults to `Cluster`."
+                        enum:
+                        - Cluster
+                        - Local
+                        - null
+                        nullable: true
+                        type: string
                       labels:
                         additionalProperties:
                           type: string
@@ -2970,6 +3211,12 @@ spec:
                         x-kubernetes-validations:
                         - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                           rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                      loadBalancerSourceRanges:
+                        description: The networks from which a load balancer accepts clients, such as `192.0.2.0/24`. By default, it accepts all.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
                       type:
                         default: ClusterIP
                         description: Service type.
@@ -2979,6 +3226,11 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                    x-kubernetes-validations:
+                    - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                      rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                    - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                      rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                   ro:
                     default:
                       type: ClusterIP
@@ -2990,6 +3242,14 @@ spec:
                         description: Additional annotations, for example for a load balancer.
                         maxProperties: 32
                         type: object
+                      externalTrafficPolicy:
+                        description: "`Local` preserves the addresses of external clients. Defaults to `Cluster`."
+                        enum:
+                        - Cluster
+                        - Local
+                        - null
+                        nullable: true
+                        type: string
                       labels:
                         additionalProperties:
                           type: string
@@ -2999,6 +3259,12 @@ spec:
                         x-kubernetes-validations:
                         - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                           rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                      loadBalancerSourceRanges:
+                        description: The networks from which a load balancer accepts clients, such as `192.0.2.0/24`. By default, it accepts all.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
                       type:
                         default: ClusterIP
                         description: Service type.
@@ -3008,6 +3274,11 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                    x-kubernetes-validations:
+                    - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                      rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                    - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                      rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                   rw:
                     default:
                       type: ClusterIP
@@ -3019,6 +3290,14 @@ spec:
                         description: Additional annotations, for example for a load balancer.
                         maxProperties: 32
                         type: object
+                      externalTrafficPolicy:
+                        description: "`Local` preserves the addresses of external clients. Defaults to `Cluster`."
+                        enum:
+                        - Cluster
+                        - Local
+                        - null
+                        nullable: true
+                        type: string
                       labels:
                         additionalProperties:
                           type: string
@@ -3028,6 +3307,12 @@ spec:
                         x-kubernetes-validations:
                         - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                           rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                      loadBalancerSourceRanges:
+                        description: The networks from which a load balancer accepts clients, such as `192.0.2.0/24`. By default, it accepts all.
+                        items:
+                          type: string
+                        maxItems: 64
+                        type: array
                       type:
                         default: ClusterIP
                         description: Service type.
@@ -3037,6 +3322,11 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                    x-kubernetes-validations:
+                    - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                      rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                    - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                      rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                   rwTargets:
                     description: |-
                       The instances that `<resource>-rw` selects. `Primary`, the default: only a primary, so that the Service has to change
@@ -3143,10 +3433,15 @@ spec:
                 type: integer
               tls:
                 description: |-
-                  Encryption of client connections and replication. It can only be set when the resource is created.
+                  Encryption of client connections and replication. It can be added with `allowPlaintext`, but not removed.
                   Ignored by `tandem local`, which listens on the loopback interface only.
                 nullable: true
                 properties:
+                  allowPlaintext:
+                    description: |-
+                      Also accepts connections without TLS, on the same ports. It is required to add `tls` to an existing resource.
+                      Remove it once all clients use TLS.
+                    type: boolean
                   clientCertificates:
                     default: NotRequested
                     description: Whether clients need a certificate from the CA in `ca.crt`.
@@ -3184,8 +3479,8 @@ spec:
               rule: "!has(oldSelf.auth) || has(self.auth)"
             - message: externalAccess needs a password; set auth.enabled to true
               rule: "!has(self.externalAccess) || !has(self.auth) || self.auth.enabled"
-            - message: "tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value"
-              rule: has(self.tls) == has(oldSelf.tls)
+            - message: tls cannot be removed, and can only be added with tls.allowPlaintext; set that to true, so that clients without TLS keep working
+              rule: has(self.tls) == has(oldSelf.tls) || has(self.tls) && has(self.tls.allowPlaintext) && self.tls.allowPlaintext
             - message: restoreFrom cannot change; to restore other data, create a new resource
               rule: has(self.restoreFrom) == has(oldSelf.restoreFrom) && (!has(self.restoreFrom) || self.restoreFrom == oldSelf.restoreFrom)
           status:
@@ -3812,6 +4107,13 @@ spec:
                 - Quorum
                 nullable: true
                 type: string
+              unmergedVolumes:
+                description: |-
+                  Unused claims from lost nodes that may have writes that no instance has. The operator merges those writes when
+                  it can mount the volume again.
+                items:
+                  type: string
+                type: array
               unusedVolumes:
                 description: |-
                   Volume claims that no instance uses any more, for example after a scale-down. They are kept until

@@ -58,7 +58,7 @@ spec:
                 type: string
               growFrom:
                 description: |-
-                  Name of a SingleMaster in this namespace whose password, keys, functions and users the cluster takes over. That
+                  Name of a SingleMaster in this namespace whose keys, users, settings and Services the cluster takes over. That
                   then redirects its clients, and can be deleted. It can only be set when the resource is created.
                 maxLength: 63
                 minLength: 1
@@ -718,10 +718,8 @@ spec:
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
-                        - message: this key is set by the operator; remove it from spec.config
-                          rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
-                        - message: unknown configuration key; docs/reference/configuration.md lists the valid keys
-                          rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','cluster-emulation','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','audit-rate','conflict-journal-entries','conflict-journal-values','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+                        - messageExpression: "'`%s` is set by the operator; remove it from spec.config'.format([['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','tls-allow-plaintext','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','user'].filter(k, k in self)[0]])"
+                          rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','tls-allow-plaintext','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','user']))
                       externalAccess:
                         nullable: true
                         properties:
@@ -758,6 +756,13 @@ spec:
                               type: string
                             maxProperties: 32
                             type: object
+                          externalTrafficPolicy:
+                            enum:
+                            - Cluster
+                            - Local
+                            - null
+                            nullable: true
+                            type: string
                           labels:
                             additionalProperties:
                               type: string
@@ -783,6 +788,13 @@ spec:
                         required:
                         - type
                         type: object
+                        x-kubernetes-validations:
+                        - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                          rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                        - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                          rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
+                        - message: loadBalancerClass needs type LoadBalancer
+                          rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
                       extras:
                         default: {}
                         properties:
@@ -955,6 +967,134 @@ spec:
                         default:
                           enabled: true
                         properties:
+                          clients:
+                            items:
+                              properties:
+                                ipBlock:
+                                  properties:
+                                    cidr:
+                                      type: string
+                                    except:
+                                      items:
+                                        type: string
+                                      type: array
+                                  required:
+                                  - cidr
+                                  type: object
+                                namespaceSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                podSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                              type: object
+                            maxItems: 64
+                            nullable: true
+                            type: array
+                          duplicationFrom:
+                            items:
+                              properties:
+                                ipBlock:
+                                  properties:
+                                    cidr:
+                                      type: string
+                                    except:
+                                      items:
+                                        type: string
+                                      type: array
+                                  required:
+                                  - cidr
+                                  type: object
+                                namespaceSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                podSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                              type: object
+                            maxItems: 64
+                            nullable: true
+                            type: array
                           egress:
                             nullable: true
                             properties:
@@ -980,7 +1120,74 @@ spec:
                           enabled:
                             default: true
                             type: boolean
+                          metricsFrom:
+                            items:
+                              properties:
+                                ipBlock:
+                                  properties:
+                                    cidr:
+                                      type: string
+                                    except:
+                                      items:
+                                        type: string
+                                      type: array
+                                  required:
+                                  - cidr
+                                  type: object
+                                namespaceSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                podSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                              type: object
+                            maxItems: 64
+                            nullable: true
+                            type: array
                         type: object
+                        x-kubernetes-validations:
+                        - message: clients, metricsFrom and duplicationFrom have no effect unless enabled is true
+                          rule: "!has(self.clients) && !has(self.metricsFrom) && !has(self.duplicationFrom) || self.enabled"
                       pause:
                         type: boolean
                       pdb:
@@ -1637,6 +1844,13 @@ spec:
                                   type: string
                                 maxProperties: 32
                                 type: object
+                              externalTrafficPolicy:
+                                enum:
+                                - Cluster
+                                - Local
+                                - null
+                                nullable: true
+                                type: string
                               labels:
                                 additionalProperties:
                                   type: string
@@ -1645,6 +1859,11 @@ spec:
                                 x-kubernetes-validations:
                                 - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                                   rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                              loadBalancerSourceRanges:
+                                items:
+                                  type: string
+                                maxItems: 64
+                                type: array
                               type:
                                 default: ClusterIP
                                 enum:
@@ -1653,6 +1872,11 @@ spec:
                                 - LoadBalancer
                                 type: string
                             type: object
+                            x-kubernetes-validations:
+                            - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                              rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                            - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                              rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                           b:
                             default:
                               type: ClusterIP
@@ -1662,6 +1886,13 @@ spec:
                                   type: string
                                 maxProperties: 32
                                 type: object
+                              externalTrafficPolicy:
+                                enum:
+                                - Cluster
+                                - Local
+                                - null
+                                nullable: true
+                                type: string
                               labels:
                                 additionalProperties:
                                   type: string
@@ -1670,6 +1901,11 @@ spec:
                                 x-kubernetes-validations:
                                 - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                                   rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                              loadBalancerSourceRanges:
+                                items:
+                                  type: string
+                                maxItems: 64
+                                type: array
                               type:
                                 default: ClusterIP
                                 enum:
@@ -1678,6 +1914,11 @@ spec:
                                 - LoadBalancer
                                 type: string
                             type: object
+                            x-kubernetes-validations:
+                            - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                              rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                            - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                              rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                           duplication:
                             default:
                               type: ClusterIP
@@ -1687,6 +1928,13 @@ spec:
                                   type: string
                                 maxProperties: 32
                                 type: object
+                              externalTrafficPolicy:
+                                enum:
+                                - Cluster
+                                - Local
+                                - null
+                                nullable: true
+                                type: string
                               labels:
                                 additionalProperties:
                                   type: string
@@ -1695,6 +1943,11 @@ spec:
                                 x-kubernetes-validations:
                                 - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                                   rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                              loadBalancerSourceRanges:
+                                items:
+                                  type: string
+                                maxItems: 64
+                                type: array
                               type:
                                 default: ClusterIP
                                 enum:
@@ -1703,6 +1956,11 @@ spec:
                                 - LoadBalancer
                                 type: string
                             type: object
+                            x-kubernetes-validations:
+                            - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                              rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                            - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                              rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                           ro:
                             default:
                               type: ClusterIP
@@ -1712,6 +1970,13 @@ spec:
                                   type: string
                                 maxProperties: 32
                                 type: object
+                              externalTrafficPolicy:
+                                enum:
+                                - Cluster
+                                - Local
+                                - null
+                                nullable: true
+                                type: string
                               labels:
                                 additionalProperties:
                                   type: string
@@ -1720,6 +1985,11 @@ spec:
                                 x-kubernetes-validations:
                                 - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                                   rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                              loadBalancerSourceRanges:
+                                items:
+                                  type: string
+                                maxItems: 64
+                                type: array
                               type:
                                 default: ClusterIP
                                 enum:
@@ -1728,6 +1998,11 @@ spec:
                                 - LoadBalancer
                                 type: string
                             type: object
+                            x-kubernetes-validations:
+                            - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                              rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                            - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                              rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                           rw:
                             default:
                               type: ClusterIP
@@ -1737,6 +2012,13 @@ spec:
                                   type: string
                                 maxProperties: 32
                                 type: object
+                              externalTrafficPolicy:
+                                enum:
+                                - Cluster
+                                - Local
+                                - null
+                                nullable: true
+                                type: string
                               labels:
                                 additionalProperties:
                                   type: string
@@ -1745,6 +2027,11 @@ spec:
                                 x-kubernetes-validations:
                                 - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                                   rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                              loadBalancerSourceRanges:
+                                items:
+                                  type: string
+                                maxItems: 64
+                                type: array
                               type:
                                 default: ClusterIP
                                 enum:
@@ -1753,6 +2040,11 @@ spec:
                                 - LoadBalancer
                                 type: string
                             type: object
+                            x-kubernetes-validations:
+                            - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                              rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                            - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                              rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                           rwTargets:
                             enum:
                             - Primary
@@ -1836,6 +2128,8 @@ spec:
                       tls:
                         nullable: true
                         properties:
+                          allowPlaintext:
+                            type: boolean
                           clientCertificates:
                             default: NotRequested
                             enum:
@@ -1863,8 +2157,8 @@ spec:
                       rule: "!has(oldSelf.auth) || has(self.auth)"
                     - message: externalAccess needs a password; set auth.enabled to true
                       rule: "!has(self.externalAccess) || !has(self.auth) || self.auth.enabled"
-                    - message: "tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value"
-                      rule: has(self.tls) == has(oldSelf.tls)
+                    - message: tls cannot be removed, and can only be added with tls.allowPlaintext; set that to true, so that clients without TLS keep working
+                      rule: has(self.tls) == has(oldSelf.tls) || has(self.tls) && has(self.tls.allowPlaintext) && self.tls.allowPlaintext
                     - message: restoreFrom cannot change; to restore other data, create a new resource
                       rule: has(self.restoreFrom) == has(oldSelf.restoreFrom) && (!has(self.restoreFrom) || self.restoreFrom == oldSelf.restoreFrom)
                   singleMaster:
@@ -2503,10 +2797,8 @@ spec:
                         maxProperties: 64
                         type: object
                         x-kubernetes-validations:
-                        - message: this key is set by the operator; remove it from spec.config
-                          rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
-                        - message: unknown configuration key; docs/reference/configuration.md lists the valid keys
-                          rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','cluster-emulation','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','audit-rate','conflict-journal-entries','conflict-journal-values','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+                        - messageExpression: "'`%s` is set by the operator; remove it from spec.config'.format([['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','tls-allow-plaintext','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','user'].filter(k, k in self)[0]])"
+                          rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','tls-allow-plaintext','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','user']))
                       externalAccess:
                         nullable: true
                         properties:
@@ -2543,6 +2835,13 @@ spec:
                               type: string
                             maxProperties: 32
                             type: object
+                          externalTrafficPolicy:
+                            enum:
+                            - Cluster
+                            - Local
+                            - null
+                            nullable: true
+                            type: string
                           labels:
                             additionalProperties:
                               type: string
@@ -2568,6 +2867,13 @@ spec:
                         required:
                         - type
                         type: object
+                        x-kubernetes-validations:
+                        - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                          rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                        - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                          rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
+                        - message: loadBalancerClass needs type LoadBalancer
+                          rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
                       extras:
                         default: {}
                         properties:
@@ -2740,6 +3046,134 @@ spec:
                         default:
                           enabled: true
                         properties:
+                          clients:
+                            items:
+                              properties:
+                                ipBlock:
+                                  properties:
+                                    cidr:
+                                      type: string
+                                    except:
+                                      items:
+                                        type: string
+                                      type: array
+                                  required:
+                                  - cidr
+                                  type: object
+                                namespaceSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                podSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                              type: object
+                            maxItems: 64
+                            nullable: true
+                            type: array
+                          duplicationFrom:
+                            items:
+                              properties:
+                                ipBlock:
+                                  properties:
+                                    cidr:
+                                      type: string
+                                    except:
+                                      items:
+                                        type: string
+                                      type: array
+                                  required:
+                                  - cidr
+                                  type: object
+                                namespaceSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                podSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                              type: object
+                            maxItems: 64
+                            nullable: true
+                            type: array
                           egress:
                             nullable: true
                             properties:
@@ -2765,7 +3199,74 @@ spec:
                           enabled:
                             default: true
                             type: boolean
+                          metricsFrom:
+                            items:
+                              properties:
+                                ipBlock:
+                                  properties:
+                                    cidr:
+                                      type: string
+                                    except:
+                                      items:
+                                        type: string
+                                      type: array
+                                  required:
+                                  - cidr
+                                  type: object
+                                namespaceSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                podSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                              type: object
+                            maxItems: 64
+                            nullable: true
+                            type: array
                         type: object
+                        x-kubernetes-validations:
+                        - message: clients, metricsFrom and duplicationFrom have no effect unless enabled is true
+                          rule: "!has(self.clients) && !has(self.metricsFrom) && !has(self.duplicationFrom) || self.enabled"
                       pause:
                         type: boolean
                       pdb:
@@ -3399,6 +3900,13 @@ spec:
                                   type: string
                                 maxProperties: 32
                                 type: object
+                              externalTrafficPolicy:
+                                enum:
+                                - Cluster
+                                - Local
+                                - null
+                                nullable: true
+                                type: string
                               labels:
                                 additionalProperties:
                                   type: string
@@ -3407,6 +3915,11 @@ spec:
                                 x-kubernetes-validations:
                                 - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                                   rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                              loadBalancerSourceRanges:
+                                items:
+                                  type: string
+                                maxItems: 64
+                                type: array
                               type:
                                 default: ClusterIP
                                 enum:
@@ -3415,6 +3928,11 @@ spec:
                                 - LoadBalancer
                                 type: string
                             type: object
+                            x-kubernetes-validations:
+                            - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                              rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                            - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                              rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                           ro:
                             default:
                               type: ClusterIP
@@ -3424,6 +3942,13 @@ spec:
                                   type: string
                                 maxProperties: 32
                                 type: object
+                              externalTrafficPolicy:
+                                enum:
+                                - Cluster
+                                - Local
+                                - null
+                                nullable: true
+                                type: string
                               labels:
                                 additionalProperties:
                                   type: string
@@ -3432,6 +3957,11 @@ spec:
                                 x-kubernetes-validations:
                                 - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                                   rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                              loadBalancerSourceRanges:
+                                items:
+                                  type: string
+                                maxItems: 64
+                                type: array
                               type:
                                 default: ClusterIP
                                 enum:
@@ -3440,6 +3970,11 @@ spec:
                                 - LoadBalancer
                                 type: string
                             type: object
+                            x-kubernetes-validations:
+                            - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                              rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                            - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                              rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                           rw:
                             default:
                               type: ClusterIP
@@ -3449,6 +3984,13 @@ spec:
                                   type: string
                                 maxProperties: 32
                                 type: object
+                              externalTrafficPolicy:
+                                enum:
+                                - Cluster
+                                - Local
+                                - null
+                                nullable: true
+                                type: string
                               labels:
                                 additionalProperties:
                                   type: string
@@ -3457,6 +3999,11 @@ spec:
                                 x-kubernetes-validations:
                                 - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                                   rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                              loadBalancerSourceRanges:
+                                items:
+                                  type: string
+                                maxItems: 64
+                                type: array
                               type:
                                 default: ClusterIP
                                 enum:
@@ -3465,6 +4012,11 @@ spec:
                                 - LoadBalancer
                                 type: string
                             type: object
+                            x-kubernetes-validations:
+                            - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
+                              rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
+                            - message: externalTrafficPolicy needs type NodePort or LoadBalancer
+                              rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
                           rwTargets:
                             enum:
                             - Primary
@@ -3548,6 +4100,8 @@ spec:
                       tls:
                         nullable: true
                         properties:
+                          allowPlaintext:
+                            type: boolean
                           clientCertificates:
                             default: NotRequested
                             enum:
@@ -3573,16 +4127,18 @@ spec:
                       rule: "!has(oldSelf.auth) || has(self.auth)"
                     - message: externalAccess needs a password; set auth.enabled to true
                       rule: "!has(self.externalAccess) || !has(self.auth) || self.auth.enabled"
-                    - message: "tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value"
-                      rule: has(self.tls) == has(oldSelf.tls)
+                    - message: tls cannot be removed, and can only be added with tls.allowPlaintext; set that to true, so that clients without TLS keep working
+                      rule: has(self.tls) == has(oldSelf.tls) || has(self.tls) && has(self.tls.allowPlaintext) && self.tls.allowPlaintext
                     - message: restoreFrom cannot change; to restore other data, create a new resource
                       rule: has(self.restoreFrom) == has(oldSelf.restoreFrom) && (!has(self.restoreFrom) || self.restoreFrom == oldSelf.restoreFrom)
                 type: object
                 x-kubernetes-validations:
                 - message: set either singleMaster or doubleMaster
                   rule: "!has(self.singleMaster) || !has(self.doubleMaster)"
-                - message: tls and restoreFrom can only be set when the resource is created; restore the previous value
-                  rule: has(self.singleMaster) == has(oldSelf.singleMaster) || [self, oldSelf].all(t, !has(t.singleMaster) || !has(t.singleMaster.tls) && !has(t.singleMaster.restoreFrom))
+                - message: restoreFrom can only be set when the resource is created; restore the previous value
+                  rule: has(self.singleMaster) == has(oldSelf.singleMaster) || [self, oldSelf].all(t, !has(t.singleMaster) || !has(t.singleMaster.restoreFrom))
+                - message: tls cannot be removed, and can only be added with tls.allowPlaintext; set that to true
+                  rule: "has(self.singleMaster) == has(oldSelf.singleMaster) || (has(oldSelf.singleMaster) ? !has(oldSelf.singleMaster.tls) : !has(self.singleMaster.tls) || has(self.singleMaster.tls.allowPlaintext) && self.singleMaster.tls.allowPlaintext)"
                 - message: every shard needs its own server ids; remove serverIds
                   rule: "!has(self.doubleMaster) || !has(self.doubleMaster.serverIds)"
             required:
@@ -3762,7 +4318,7 @@ spec:
         - message: "the name must not end in -a, -b, -ro or -rw: Services of another resource have such names"
           rule: "!self.metadata.name.matches('-(a|b|ro|rw)$')"
         - message: growFrom cannot be removed while the copy may run; wait for the condition Grown, or delete the cluster
-          rule: "!has(oldSelf.spec.growFrom) || has(self.spec.growFrom) || has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason in ['HandedOver', 'CopyFailed'])"
+          rule: "!has(oldSelf.spec.growFrom) || has(self.spec.growFrom) || has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason in ['HandedOver', 'CopyFailed', 'Undone'])"
     served: true
     storage: true
     subresources:
