@@ -29,9 +29,9 @@ jobs:
         env:
           TANDEM_PART: ${{ matrix.part }}
           TANDEM_DRIVER_EVIDENCE: ${{ runner.temp }}/evidence
-      - if: failure() && matrix.step == 'driver'
+      - if: (failure() || cancelled()) && matrix.step == 'driver'
         run: sudo tar --create --gzip --file evidence.tar.gz --directory "$RUNNER_TEMP" evidence
-      - if: failure() && matrix.step == 'driver'
+      - if: (failure() || cancelled()) && matrix.step == 'driver'
         uses: actions/upload-artifact@v4
         with:
           name: evidence
