@@ -55,9 +55,10 @@ impl Manifest {
             "spec": self.spec,
         });
         // A runtime that is starting must not find the file empty.
-        let draft = self.path().with_extension("new");
+        let draft = tempfile::NamedTempFile::new_in(self.directory.path())?;
         std::fs::write(&draft, object.to_string())?;
-        Ok(std::fs::rename(draft, self.path())?)
+        draft.persist(self.path())?;
+        Ok(())
     }
 }
 

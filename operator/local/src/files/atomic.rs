@@ -38,7 +38,7 @@ pub enum Durable {
     No,
 }
 
-/// Moves a directory in one step.
-pub(crate) fn move_directory(from: &Path, to: &Path) -> Result<(), Error> {
+/// Moves a file or a directory in one step.
+pub(crate) fn move_atomically(from: &Path, to: &Path) -> Result<(), Error> {
     fs::rename(from, to).map_err(Error::write(from))
 }

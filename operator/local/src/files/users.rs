@@ -7,6 +7,7 @@ use tandem_operator_core::resource::users_file::{copy_name, copy_of};
 use tandem_plan::Obstacle;
 use tandem_plan::fleet::Fleet;
 
+use super::atomic::move_atomically;
 use super::layout::Layout;
 use super::secret::write_private;
 use crate::error::Error;
@@ -33,7 +34,7 @@ pub(crate) fn update(layout: &Layout, valid: &Fleet) -> Result<Option<Obstacle>,
         fs::create_dir_all(&directory).map_err(Error::write(&directory))?;
         let temporary = path.with_extension("tmp");
         write_private(&temporary, wanted.as_deref().unwrap_or_default())?;
-        fs::rename(&temporary, &path).map_err(Error::write(&path))?;
+        move_atomically(&temporary, &path)?;
     }
     Ok(wanted.err())
 }

@@ -26,7 +26,7 @@ use tokio::task::JoinHandle;
 
 use super::template;
 use crate::error::Error;
-use crate::files::atomic::{Durable, move_directory, write_atomically};
+use crate::files::atomic::{Durable, move_atomically, write_atomically};
 use crate::files::layout::Layout;
 use crate::files::state::{State, read_json, write_json};
 use crate::resource::{Resource, to_json, validate};
@@ -286,7 +286,7 @@ impl<K: Kind> ShardRuntime for Shards<K> {
             self.setting.layout.removed(),
         );
         // A crash must not leave half a directory, which the next run would start.
-        move_directory(root, &removed)?;
+        move_atomically(root, &removed)?;
         let valid = shard.resource.specification();
         let line = format!("shard {} is removed", valid.name);
         self.setting.announcer.say(line);
