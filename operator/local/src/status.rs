@@ -18,7 +18,7 @@ use tandem_operator_core::view;
 use tandem_plan::duplication::add_summary;
 use tandem_plan::fleet::Fleet;
 use tandem_plan::report::FailoverReport;
-use tandem_plan::{Address, Answer, InstanceObservation, Kind, Observed, Process};
+use tandem_plan::{Address, Answer, InstanceObservation, Kind, Observed, ObstacleKind, Process};
 use tokio::task::JoinSet;
 
 use crate::error::Error;
@@ -288,6 +288,12 @@ fn restore(
     status.waits_for.clear();
     if is_running {
         status.waits_for.clone_from(&published.status.waits_for);
+        for kind in [ObstacleKind::UsersRefused, ObstacleKind::ConfigIgnored] {
+            let (name, ..) = kind.condition();
+            status
+                .conditions
+                .extend(published.status.condition(name).cloned());
+        }
         add_summary(
             status,
             published.status.duplication.clone(),
