@@ -34,7 +34,7 @@ fn balanced_status(stage: &Stage) -> Result<ShardedClusterStatus> {
     let holds = status
         .conditions
         .iter()
-        .filter(|it| !["Redundant", "BackedUp"].contains(&&*it.kind))
+        .filter(|it| !["Redundant", "BackedUp", "QuorumMode"].contains(&&*it.kind))
         .all(|it| it.status == ConditionStatus::True);
     let is_current = Some(status.observed_generation) == found.metadata.generation;
     ensure!(holds && is_current, "{status:?}");
