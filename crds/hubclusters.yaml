@@ -821,12 +821,8 @@ spec:
                 - type
                 type: object
                 x-kubernetes-validations:
-                - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
-                  rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
                 - message: externalTrafficPolicy needs type NodePort or LoadBalancer
                   rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
-                - message: loadBalancerClass needs type LoadBalancer
-                  rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
               extras:
                 default: {}
                 description: Environment variables, sidecars and volumes to add to the pods. Ignored by `tandem local`.

@@ -789,12 +789,8 @@ spec:
                         - type
                         type: object
                         x-kubernetes-validations:
-                        - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
-                          rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
                         - message: externalTrafficPolicy needs type NodePort or LoadBalancer
                           rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
-                        - message: loadBalancerClass needs type LoadBalancer
-                          rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
                       extras:
                         default: {}
                         properties:
@@ -2868,12 +2864,8 @@ spec:
                         - type
                         type: object
                         x-kubernetes-validations:
-                        - message: loadBalancerSourceRanges needs type LoadBalancer; use networkPolicy.clients instead
-                          rule: "!has(self.loadBalancerSourceRanges) || size(self.loadBalancerSourceRanges) == 0 || self.type == 'LoadBalancer'"
                         - message: externalTrafficPolicy needs type NodePort or LoadBalancer
                           rule: "!has(self.externalTrafficPolicy) || self.type != 'ClusterIP'"
-                        - message: loadBalancerClass needs type LoadBalancer
-                          rule: "!has(self.loadBalancerClass) || self.type == 'LoadBalancer'"
                       extras:
                         default: {}
                         properties:

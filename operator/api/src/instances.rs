@@ -34,7 +34,7 @@ pub use resources::Resources;
 pub use scheduling::Scheduling;
 pub use security_context::SecurityContext;
 pub use sentinel::Sentinel;
-pub use services::{RwTargets, Service, ServiceType, Services, SharedServices};
+pub use services::{RwTargets, Service, ServiceType, Services, SharedServices, TrafficPolicy};
 pub use shared_fields::SharedFields;
 pub use status::{
     FailoverSummary, FleetStatus, GatewayStatus, GroupStatus, LinkSummary, MemberStatus,

@@ -17,6 +17,7 @@ mod publish;
 mod secured;
 mod sharded;
 mod sight;
+mod warnings;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;

@@ -73,6 +73,8 @@ pub enum Error {
     /// A new pod could not start, because its password is missing.
     #[error("secret `{secret}` has no text under the key `{key}`, so no pod is replaced; add it")]
     NoPassword { key: String, secret: String },
+    #[error("a new pod would lack the users of Secret `{secret}`; put a valid file into it")]
+    NoUsers { secret: String },
     #[error(
         "secret `{secret}` of spec.tls does not exist; create it, for example with cert-manager"
     )]
@@ -90,6 +92,8 @@ pub enum Error {
         "ConfigMap `{0}` holds no valid map; delete it, and the operator restores it from the shards"
     )]
     InvalidMap(String),
+    #[error("SingleMaster `{0}` of spec.growFrom cannot be read; correct its specification")]
+    InvalidSource(String),
     #[error("failed to generate a password")]
     Random {
         #[source]

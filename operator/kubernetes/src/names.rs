@@ -67,6 +67,8 @@ pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 pub const ZONE: &str = "topology.kubernetes.io/zone";
 /// Annotation of a volume claim that its instance has left for good: the reason.
 pub const RETIRED: &str = "tandem.dev/retired";
+/// Annotation of a retired claim that may have writes that no instance has: the node that was lost.
+pub const UNMERGED: &str = "tandem.dev/unmerged";
 /// Annotation of a volume claim: when it took part in a move that may not have helped, in Unix milliseconds.
 pub const MOVED_AT: &str = "tandem.dev/moved-at-ms";
 /// Label of a pod with its own name. A Service can thus switch to exactly one pod in a single write.
@@ -78,8 +80,15 @@ pub const SLICE_SERVICE: &str = "kubernetes.io/service-name";
 /// Selector value of a Service without a target. No instance has this name.
 pub const NO_POD: &str = "nobody";
 
-const NAME: &str = "app.kubernetes.io/name";
+/// Value of [`NAME`] for the pods that back up, archive, restore and copy.
+pub(crate) const NAME_OF_TOOLS: &str = "tandem-backup";
+pub(crate) const NAME: &str = "app.kubernetes.io/name";
 const INSTANCE: &str = "app.kubernetes.io/instance";
+
+/// Label of the operator's pods, by which the network policies of the instances admit them.
+pub const OPERATOR: &str = "tandem.dev/operator";
+/// Annotation of an object that a cluster has adopted: the name of the `SingleMaster` that it belonged to.
+pub const ADOPTED_FROM: &str = "tandem.dev/adopted-from";
 
 /// Label that the `-ro` Service selects.
 pub const READER: &str = "tandem.dev/service-ro";
@@ -97,7 +106,7 @@ pub const JOB_NAME: &str = "batch.kubernetes.io/job-name";
 
 /// Labels of the pods that back up, archive and restore. Their name keeps the selectors of instances from matching.
 pub fn backup_selector(resource: &ResourceName) -> BTreeMap<String, String> {
-    [(NAME, "tandem-backup"), (INSTANCE, resource.as_str())]
+    [(NAME, NAME_OF_TOOLS), (INSTANCE, resource.as_str())]
         .map(|(key, value)| (key.to_string(), value.to_string()))
         .into()
 }

@@ -34,6 +34,7 @@ pub mod reach;
 pub mod report;
 pub mod request;
 mod restart;
+pub mod salvage;
 pub mod sharding;
 mod single_master;
 pub mod stalls;

@@ -1,4 +1,4 @@
-//! Decides which processes to start, restart and stop. Roles do not matter here: every instance boots without one.
+//! Decides which processes to start and restart. Roles do not matter here: every instance boots without one.
 
 use tandem_api::InstanceName;
 
@@ -14,17 +14,15 @@ use crate::timing::{BOOT_TIMEOUT_FACTOR, MISSED_PROBES_MIN, Timing, backoff_ms};
 pub struct Lifecycle {
     /// Starts, which can all run at once.
     pub starts: Vec<Step>,
-    /// Restarts and stops, in the order in which they should be taken, one at a time.
+    /// Restarts, in the order in which they should be taken, one at a time.
     pub disruptive: Vec<Step>,
     /// Reasons for postponed restarts.
     pub waits_for: Vec<Waiting>,
 }
 
-/// Plans the steps that run the `wanted` instances of a group and stop the `unwanted` ones. `primary` is that of the
-/// group, if it serves.
+/// Plans the steps that run the `wanted` instances of a group. `primary` is that of the group, if it serves.
 pub fn plan(
     wanted: &[InstanceName],
-    unwanted: &[InstanceName],
     primary: Option<&InstanceName>,
     observed: &Observed,
     timing: &Timing,
@@ -39,17 +37,6 @@ pub fn plan(
                 let objection = || restart::objection(name, primary, observed, timing);
                 plan_one(name, seen, objection, timing, &mut plan);
             }
-        }
-    }
-    for name in unwanted {
-        if observed
-            .instances
-            .get(name)
-            .is_some_and(|seen| !seen.is_gone())
-        {
-            plan.disruptive.push(Step::Stop {
-                instance: name.clone(),
-            });
         }
     }
     plan

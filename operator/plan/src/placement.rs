@@ -185,8 +185,8 @@ impl Trouble {
                  node` ends the wait."
             }
             Self::NodeLost { .. } => {
-                "It gets a new volume once the others have all its writes. If they cannot get them, `kubectl tandem \
-                 rebuild --force` gives them up."
+                "It gets a new volume once an intact master can refill it. If none can, `kubectl tandem \
+                 rebuild --force` gives up its data."
             }
             Self::OutOfMemory { .. } => "Raise spec.resources.limits.memory.",
             Self::CrashLoop { .. } => "`kubectl tandem logs --previous` shows why.",

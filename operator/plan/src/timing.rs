@@ -81,6 +81,11 @@ fn default_promotion_timeout_ms(spec: &Failover) -> u64 {
 }
 
 impl Timing {
+    /// Whether an instance that has been lost or stuck for this long is given up. A setting of 0 means never.
+    pub(crate) fn is_replacement_due(&self, waited_ms: u64) -> bool {
+        (1..=waited_ms).contains(&self.replace_lost_after_ms)
+    }
+
     /// Time without traffic after which a link does not count as streaming. Idle links, which only carry
     /// pings, stay well below it.
     pub fn link_silent_ms(&self) -> u64 {

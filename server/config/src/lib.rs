@@ -47,6 +47,7 @@ pub use config::Config;
 pub use error::{ConfigError, Origin, SetError};
 pub use events::EventClasses;
 pub use eviction::{Eviction, EvictionOrder, EvictionPolicy};
+pub use ignored::why_ignored;
 pub use keys::{applies_live, primary_name};
 pub use load::{KeyRefusal, TakeKey, is_key};
 pub use output::{ClientsBound, OutputBufferLimit, OutputBufferLimits};

@@ -71,8 +71,9 @@ pub struct Failover {
     /// masters by a switchover, and too many instances of a slot by moving one to a free node. 0 disables it.
     #[schemars(range(min = 0, max = 86_400_000))]
     pub spread_delay_ms: u64,
-    /// Time that a node can be away before its instances get new volumes on other nodes, provided that the others have
-    /// all their writes. A local volume on a node that is deleted or out of service is replaced at once. 0 disables both.
+    /// Time that a node can be away, or a replica full, before the instance gets a new volume. It also limits the wait of
+    /// a scale-down for a stuck replica. A local volume on a node that is deleted or out of service is replaced at
+    /// once. 0 disables all of these.
     #[schemars(range(min = 0, max = 604_800_000))]
     pub replace_lost_after_ms: u64,
     /// Deprecated name of `failoverCooldownMs`.

@@ -59,7 +59,7 @@ pub struct Scheduling {
 
 /// Removes the descriptions of fields that Kubernetes documents: they would make up two thirds of the
 /// definition.
-fn strip_descriptions(schema: &mut Schema) {
+pub(super) fn strip_descriptions(schema: &mut Schema) {
     let own = schema.remove("description");
     strip(schema.as_object_mut());
     if let Some(own) = own {

@@ -71,6 +71,10 @@ pub struct FleetStatus {
     /// `kubectl tandem delete-volume` deletes them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unused_volumes: Vec<String>,
+    /// Unused claims from lost nodes that may have writes that no instance has. The operator merges those writes when
+    /// it can mount the volume again.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmerged_volumes: Vec<String>,
     /// Events that the operator is waiting for, each with its reason.
     #[serde(default)]
     pub waits_for: Vec<String>,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tandem_api::InstanceName;
 use tandem_api::instances::Failover;
-use tandem_plan::observed::promised;
+use tandem_plan::observed::{is_out_of_space, promised};
 use tandem_plan::stalls::Stalls;
 use tandem_plan::{Answer, Attempt, InstanceObservation, Step, StepKey, Timing};
 use tandem_proto::status::InstanceStatus;
@@ -60,6 +60,7 @@ struct Tracked {
     is_idle: bool,
     busy: Option<Busy>,
     unsynced_since: Option<Instant>,
+    full_since: Option<Instant>,
     probe_now: Arc<Notify>,
     hurried_at: Option<Instant>,
 }
@@ -96,6 +97,7 @@ impl Tracked {
             is_idle: false,
             busy: None,
             unsynced_since: None,
+            full_since: None,
             probe_now: Arc::new(Notify::new()),
             hurried_at: None,
         }
@@ -270,6 +272,12 @@ impl Tracker {
             if syncs {
                 tracked.unsynced_since = unsynced_since(tracked, &status);
             }
+            let last = tracked.last_status();
+            if last.is_some_and(|it| it.instance_id != status.instance_id) {
+                tracked.full_since = None;
+            }
+            let full_since = tracked.full_since.unwrap_or(asked);
+            tracked.full_since = is_out_of_space(&status).then_some(full_since);
             tracked.answer = Some((status, Instant::now()));
             !is_same
         });
@@ -379,6 +387,7 @@ impl Tracker {
                 is_idle: tracked.is_idle,
                 allowance,
                 unsynced_ms: tracked.unsynced_since.map_or(0, millis),
+                full_ms: tracked.full_since.map_or(0, millis),
                 predates_operator: seen.predates_operator,
                 busy: tracked.busy.as_ref().map(|busy| busy.key.clone()),
                 placement: seen.placement.clone(),

@@ -51,6 +51,9 @@ pub fn render(status: &FleetStatus) -> String {
             let _ = writeln!(text, "copies of {} last found equal at {time}", member.name);
         }
     }
+    for volume in &status.unmerged_volumes {
+        let _ = writeln!(text, "{volume} may have writes that are not merged yet");
+    }
     if !status.unused_volumes.is_empty() {
         let _ = writeln!(text, "unused volumes: {}", status.unused_volumes.join(" "));
     }

@@ -118,6 +118,11 @@ pub(crate) fn report(mut volumes: Volumes, status: &mut FleetStatus) {
             .iter()
             .all(|it| it.volume.as_ref() != Some(name))
     });
+    status.unmerged_volumes = volumes
+        .iter()
+        .filter(|(_, volume)| annotation(volume, names::UNMERGED).is_some())
+        .map(|(name, _)| name.clone())
+        .collect();
     status.unused_volumes = volumes.into_keys().collect();
 }
 

@@ -155,9 +155,23 @@ fn the_secret_with_users_is_the_acl_file_of_new_pods() {
     let container = &pod["spec"]["containers"][0];
     let setting = r#""--aclfile","/etc/tandem-users/users.acl""#;
     assert!(container["args"].to_string().contains(setting));
-    assert_eq!(pod["spec"]["volumes"][2]["secret"]["secretName"], "people");
+    assert_eq!(
+        pod["spec"]["volumes"][2]["secret"]["secretName"],
+        "dm-applied-users"
+    );
     let mount = json!({"name": "users", "mountPath": "/etc/tandem-users", "readOnly": true});
     assert_eq!(container["volumeMounts"][2], mount);
+}
+
+#[test]
+fn renamed_commands_are_arguments_and_keys_without_effect_change_no_pod() {
+    let pod_with = |config| pod_of(&desired(&json!({ "config": config })), "dm-a-0");
+    let foreign = pod_with(json!({"appendonly": "yes", "save": "900 1"}));
+    assert_eq!(foreign, pod_with(json!({})));
+    let pod = pod_with(json!({"rename-command": "FLUSHDB '' KEYS k"}));
+    let arguments = pod["spec"]["containers"][0]["args"].to_string();
+    let expected = r#""--rename-command","FLUSHDB","","--rename-command","KEYS","k""#;
+    assert!(arguments.contains(expected), "{arguments}");
 }
 
 /// Pins the revisions of pods from earlier releases. Never change a line of the snapshot: an operator upgrade would

@@ -84,3 +84,41 @@ async fn own_secrets_are_restored_with_the_values_in_use() {
     let is_back = |it: &Server| value(it, "dm-auth", "password") == password;
     operate_until(&server, "a new operator restores the password", is_back).await;
 }
+
+#[tokio::test]
+async fn pods_get_the_last_valid_users_and_the_status_shows_the_error() {
+    let server = Server::new();
+    let auth = json!({"usersSecretName": "people"});
+    server.put("doublemasters", "dm", resource(&json!({"auth": auth})));
+    let copy = |it: &Server| value(it, "dm-applied-users", "users.acl");
+    let has_app = |it: &Server| copy(it).is_some_and(|text| text.ends_with("user app on >one"));
+    let status = |it: &Server| it.get("doublemasters", "dm").unwrap()["status"].to_string();
+    with_operator(&server, async |_| {
+        let starts =
+            |it: &Server| status(it).contains("UsersApplied") && it.get("pods", "dm-a-0").is_some();
+        server.wait("pods start without the Secret", starts).await;
+        assert_eq!(copy(&server).as_deref(), Some(""));
+
+        server.put("secrets", "people", secret("users.acl", "user app on >one"));
+        let is_applied = |it: &Server| has_app(it) && !status(it).contains("UsersApplied");
+        server.wait("the users are applied", is_applied).await;
+    })
+    .await;
+
+    server.change(
+        "secrets",
+        "people",
+        &secret("users.acl", "user app on hunter2"),
+    );
+    with_operator(&server, async |_| {
+        let is_reported = |it: &Server| status(it).contains("line 1, rule 2");
+        server
+            .wait("a new operator reports the line", is_reported)
+            .await;
+        assert!(has_app(&server));
+        assert!(!status(&server).contains("hunter2"));
+        server.delete("secrets", "dm-applied-users");
+        server.wait("the copy is back", has_app).await;
+    })
+    .await;
+}

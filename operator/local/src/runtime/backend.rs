@@ -11,14 +11,15 @@ use tandem_api::instances::RwTargets;
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::instance_client::Access;
-use tandem_operator_core::runtime::{Claimed, InstanceView, Runtime, RwPorts};
+use tandem_operator_core::resource::server_config;
+use tandem_operator_core::runtime::{Arrangement, Claimed, InstanceView, Runtime, RwPorts};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::fleet::Fleet;
 use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
 use tandem_plan::suffix::SUFFIX_RW;
-use tandem_plan::{Address, Claim};
+use tandem_plan::{Address, Claim, Obstacle};
 use tokio::sync::Notify;
 
 use super::args::{arguments, write_config};
@@ -30,6 +31,7 @@ use crate::files::claims::ClaimFiles;
 use crate::files::layout::Layout;
 use crate::files::secret;
 use crate::files::state::{PublishedStatus, State, retained};
+use crate::files::users;
 use crate::net::listen::{check_ports, listen};
 use crate::net::ports::{BASE_DEFAULT, Ports};
 use crate::net::proxy::Target;
@@ -69,6 +71,8 @@ pub struct ProcessRuntime {
     inventory: RwLock<Inventory>,
     remotes: Remotes,
     state: Mutex<State>,
+    /// The problem with the file of users. Locked after `inventory`, while the copy of that file is updated.
+    users_obstacle: Mutex<Option<Obstacle>>,
     changed: Arc<Notify>,
     /// Held for as long as the runtime lives.
     _lock: File,
@@ -117,6 +121,7 @@ impl ProcessRuntime {
             password,
             inventory: RwLock::new(inventory),
             state: Mutex::new(state),
+            users_obstacle: Mutex::default(),
             changed,
             _lock: lock,
         };
@@ -228,12 +233,19 @@ impl ProcessRuntime {
         }
         let data = self.layout.data(&instance.name);
         std::fs::create_dir_all(&data).map_err(Error::write(&data))?;
+        self.update_users(&inventory.valid)?;
         write_config(&self.layout, instance, self.password.as_deref())?;
         let arguments = arguments(&inventory.valid, &self.layout, instance, &inventory.ports);
         let log = self.layout.instance_log(&instance.name);
         child.start(&arguments, self.layout.root(), &log)?;
         drop(inventory);
         self.record()
+    }
+
+    fn update_users(&self, valid: &Fleet) -> Result<(), Error> {
+        let mut obstacle = self.users_obstacle.lock();
+        *obstacle = users::update(&self.layout, valid)?;
+        Ok(())
     }
 
     /// Records the running processes in `state.json`.
@@ -394,6 +406,16 @@ impl Runtime for ProcessRuntime {
             passwords: self.password.clone().into_iter().collect(),
             identity: None,
         }
+    }
+
+    fn obstacles(&self) -> Vec<Obstacle> {
+        let mut obstacles = server_config::ignored(&self.inventory.read().valid.config);
+        obstacles.extend(self.users_obstacle.lock().clone());
+        obstacles
+    }
+
+    async fn arrange(&self, _: Arrangement<'_>) -> Result<(), Error> {
+        self.update_users(&self.inventory.read().valid)
     }
 
     fn changed(&self) -> Arc<Notify> {

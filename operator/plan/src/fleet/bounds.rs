@@ -128,7 +128,7 @@ pub fn check_config(config: &BTreeMap<String, String>) -> Result<(), InvalidSpec
         let is_word = !key.is_empty()
             && key
                 .chars()
-                .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-');
+                .all(|c| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c));
         if !is_word || key.starts_with('-') || value.chars().any(char::is_control) {
             return Err(InvalidSpec::MalformedKey { key: key.clone() });
         }

@@ -8,6 +8,7 @@ use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 use tandem_proto::status::InstanceStatus;
 
 use super::archive::is_restoring;
+use super::moves;
 use super::phrases::{other, pair_or_more};
 use super::redundancy;
 use super::specification::GroupKind;
@@ -481,6 +482,10 @@ fn progressing(input: &StatusInput<'_>) -> Condition {
     } else if !input.rollout.outdated.is_empty() {
         let message = format!("{} must still be replaced", names(&input.rollout.outdated));
         condition(input, "Progressing", yes, "Replacing", message)
+    } else if let Some(successor) = moves::under_way(input.groups) {
+        let replica = &successor.predecessor;
+        let message = format!("{replica} is moving: {}", successor.progress());
+        condition(input, "Progressing", yes, "Moving", message)
     } else if !starting.is_empty() {
         let message = format!("waiting for {} to start", names(&starting));
         condition(input, "Progressing", yes, "Starting", message)

@@ -12,9 +12,9 @@ use crate::election::total_records;
 use crate::group::has_merged;
 use crate::observed::{Observed, is_nearly_full};
 use crate::outcome::Waiting;
-use crate::placement::Trouble;
+use crate::placement::{Place, Trouble};
 use crate::reach::is_out_of_reach;
-use crate::step::{Place, Step};
+use crate::step::Step;
 
 /// The value of a lost volume for its group.
 enum LostVolume {

@@ -9,6 +9,7 @@ use tandem_proto::{InstanceId, ServerId};
 
 use super::specification::Fleet;
 use super::state::GroupState;
+use super::surplus::awaits_stopped;
 use crate::observed::Observed;
 use crate::step::Step;
 
@@ -20,7 +21,8 @@ pub(super) fn plan_members(
     let (server_ids, hub) = (fleet.server_ids(), hub_master(fleet, observed));
     let ids_of_group = all_instance_ids(fleet, group, observed);
     let mut steps = Vec::new();
-    for name in &group.instances {
+    let successor = group.successor.as_ref().map(|it| &it.name);
+    for name in group.instances.iter().chain(successor) {
         let Some(status) = observed.fresh_status(name, &fleet.timing) else {
             continue;
         };
@@ -116,7 +118,8 @@ fn all_instance_ids(
 ) -> Option<Vec<InstanceId>> {
     // A move waits for every listed instance, and a quorum merges no writes of one that returns. So neither lists an
     // instance that a scale-down has stopped.
-    let lists_stopped = !fleet.is_shard() && !group.spec.is_quorum;
+    let lists_stopped =
+        !fleet.is_shard() && !group.spec.is_quorum && awaits_stopped(fleet, group, observed);
     let volumes = observed.retained.keys().filter(|name| {
         let owner = fleet.group_of(name);
         owner.is_some_and(|owner| owner.name == group.spec.name) && lists_stopped

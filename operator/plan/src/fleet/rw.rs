@@ -56,8 +56,8 @@ fn latest_route(observed: &Observed) -> Option<&Route> {
 
 /// Whether an instance that has never answered this operator may have a later route from the previous one.
 fn may_miss_routes(observed: &Observed) -> bool {
-    let mut all = observed.instances.values();
-    all.any(|seen| seen.predates_operator && seen.answer.is_none())
+    let mut all = observed.instances.iter();
+    all.any(|(name, seen)| seen.predates_operator && seen.answer.is_none() && !name.is_successor())
 }
 
 /// Returns the instance that has opened the port under the latest route.

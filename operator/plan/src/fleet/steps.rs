@@ -2,25 +2,27 @@
 //! or in backoff, and all disruptive steps but one.
 
 use tandem_api::InstanceName;
+use tandem_proto::ServerId;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
-use tandem_proto::{Epoch, ServerId};
 
 use super::addresses::plan_meetings;
+use super::healing::plan_new_volumes;
 use super::links::{plan_link, plan_peers};
 use super::maintenance::plan_stops;
 use super::members::plan_members;
-use super::relocation;
+use super::moves;
 use super::reservations::lost_reservations;
 use super::specification::{DUPLICATION_KEY, EXTERNAL_ADDRESS_KEY, Fleet, GroupKind};
 use super::state::GroupState;
+use super::surplus::stop_surplus;
 use crate::events::{Event, Reason};
 use crate::group::Elections;
 use crate::lifecycle;
 use crate::observed::Observed;
 use crate::outcome::Waiting;
-use crate::reach::{is_blind, is_out_of_reach};
+use crate::reach::is_blind;
 use crate::step::{Resync, Step, names};
-use crate::timing::{Timing, backoff_ms};
+use crate::timing::backoff_ms;
 
 /// The steps of one group, with their events.
 #[derive(Debug, Default)]
@@ -75,13 +77,7 @@ pub(super) fn plan_group(
     // Hibernation stops all instances, so it does not depend on their state.
     let may_disrupt = fleet.maintenance.hibernate || !is_blind(observed, timing);
     if group.spec.kind == GroupKind::Removed {
-        if may_disrupt {
-            steps.steps.extend(next_stop(group, observed));
-        }
-        steps
-            .events
-            .extend(steps.steps.iter().filter_map(|step| event(step, observed)));
-        return steps;
+        return plan_removed(group, observed, may_disrupt);
     }
     let mut disruptive: Vec<Step> = group.decision.disruptive.iter().cloned().collect();
     let mut non_disruptive = group.decision.repairs.clone();
@@ -91,12 +87,14 @@ pub(super) fn plan_group(
 
     let (wanted, stuck) = without_foreign_volumes(group, observed);
     steps.waits_for.extend(stuck);
-    let done = stoppable_surplus(group, observed, timing, &mut steps.waits_for);
+    let stops = stop_surplus(fleet, group, observed, &mut steps.waits_for);
     let primary = group.decision.state.serving();
-    let processes = lifecycle::plan(&wanted, &done, primary, observed, timing);
+    let processes = lifecycle::plan(&wanted, primary, observed, timing);
     steps.waits_for.extend(processes.waits_for);
     non_disruptive.extend(processes.starts);
+    non_disruptive.retain(|step| !moves::is_premature(step, group));
     disruptive.extend(processes.disruptive);
+    disruptive.extend(stops);
     disruptive.extend(plan_stops(
         fleet,
         groups,
@@ -124,12 +122,9 @@ pub(super) fn plan_group(
         }
     }
     non_disruptive.extend(plan_peers(fleet, groups, index, observed));
-    disruptive.extend(relocation::of_lost(
-        fleet,
-        group,
-        observed,
-        &mut steps.waits_for,
-    ));
+    let new_volumes = plan_new_volumes(fleet, groups, index, observed, &mut steps.waits_for);
+    disruptive.extend(new_volumes);
+    disruptive.extend(moves::advance(fleet, group, observed, &mut steps.waits_for));
     disruptive.extend(actions.replace.cloned());
     if !may_disrupt {
         disruptive.clear();
@@ -199,6 +194,16 @@ fn select_steps(
 fn another_resync(step: &Step) -> Waiting {
     let what = format!("a chance to {}", step.purpose());
     Waiting::new(what, "another full resync is running")
+}
+
+/// Plans the steps of a group that was removed.
+fn plan_removed(group: &GroupState<'_>, observed: &Observed, may_disrupt: bool) -> GroupSteps {
+    let mut steps = GroupSteps::default();
+    if may_disrupt && let Some(step) = next_stop(group, observed) {
+        steps.events.extend(event(&step, observed));
+        steps.steps.push(step);
+    }
+    steps
 }
 
 /// Stops the next instance of a group that was removed.
@@ -285,46 +290,6 @@ fn held_back(step: &Step, observed: &Observed) -> Option<String> {
         };
         format!("{outcome}; tried {} times", attempt.failures)
     })
-}
-
-/// Returns the instances that a scale-down can stop: those that stream from the primary, have failed, or have lost
-/// their seat in a quorum. Returns none while the slot has no primary, because they may have its only data.
-fn stoppable_surplus(
-    group: &GroupState<'_>,
-    observed: &Observed,
-    timing: &Timing,
-    waits_for: &mut Vec<Waiting>,
-) -> Vec<InstanceName> {
-    let mut done = Vec::new();
-    for name in &group.unwanted {
-        let Some(seen) = observed.instances.get(name).filter(|seen| !seen.is_gone()) else {
-            continue;
-        };
-        let electorate = group.claim.and_then(|claim| claim.electorate.as_ref());
-        // An instance that has voted has handed over its writes from Async mode, and the voters have all later ones.
-        let is_taken = group.decision.followers.contains(name)
-            || seen.fresh_status(timing).is_none_or(|status| {
-                electorate.is_some() && status.ballot().synced.epoch > Epoch::NONE
-            });
-        let votes =
-            electorate.is_some_and(|it| it.seats.contains_key(name) || !it.earlier.is_empty());
-        if votes {
-            let why = "the other voters do not have a majority without it yet";
-            waits_for.push(Waiting::new(format!("the removal of {name}"), why));
-        } else if is_out_of_reach(name, observed, timing) {
-            let why = "it works, and the operator cannot see whether it has handed over its writes";
-            waits_for.push(Waiting::new(format!("the removal of {name}"), why));
-        } else if group.decision.state.serving().is_some()
-            && is_taken
-            && !seen.placement.terminating
-        {
-            done.push(name.clone());
-        } else {
-            let why = "its slot has not received all of its writes yet";
-            waits_for.push(Waiting::new(format!("the removal of {name}"), why));
-        }
-    }
-    done
 }
 
 /// Returns the instances to run, except those whose volume holds another group's data, which must not start.
@@ -474,6 +439,7 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
         | Step::Restart { .. }
         | Step::Stop { .. }
         | Step::Replace { .. }
+        | Step::Move { .. }
         | Step::Relocate { .. }
         | Step::Resize { .. } => lifecycle::event(step, observed),
     }

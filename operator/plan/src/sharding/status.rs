@@ -72,6 +72,8 @@ pub fn status(
         Verify::CONDITION,
         ArchivePeriod::CONDITION,
         "QuorumMode",
+        "ConfigEffective",
+        "UsersApplied",
     ]
     .into_iter();
     let of_first = of_first.filter_map(|kind| seen.get(&0)?.condition(kind));

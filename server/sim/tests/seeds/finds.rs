@@ -105,7 +105,7 @@ fn each_of_these_rules_is_needed() {
     for (rule, known) in [
         (Rule::Idempotence, 10),
         (Rule::Contexts, 181),
-        (Rule::Watermarks, 429),
+        (Rule::Watermarks, 62),
     ] {
         println!("without {rule:?}");
         let _without = without(rule);

@@ -182,6 +182,7 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
         | Step::Restart { .. }
         | Step::Stop { .. }
         | Step::Replace { .. }
+        | Step::Move { .. }
         | Step::Relocate { .. }
         | Step::Resize { .. }
         | Step::EndArchive { .. }

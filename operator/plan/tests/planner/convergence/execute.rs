@@ -172,6 +172,7 @@ impl World {
             | Step::ForwardRw { .. }
             | Step::Start { .. }
             | Step::Restart { .. }
+            | Step::Move { .. }
             | Step::Relocate { .. }
             | Step::Resize { .. }
             | Step::Replace { .. }

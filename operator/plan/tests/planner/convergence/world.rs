@@ -395,6 +395,7 @@ impl World {
                     stalls.allowance(name, self.now, &self.fleet.timing)
                 }),
             unsynced_ms: 0,
+            full_ms: 0,
             predates_operator: started_at < self.planner_since,
             busy: None,
             placement: self.placement(name, instance),

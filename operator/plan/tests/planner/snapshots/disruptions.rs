@@ -219,7 +219,7 @@ fn two_healthy_primaries_on_one_node_are_separated_after_the_spread_delay() {
     let cause = plan.groups[1].failover.as_ref().map(|start| &start.cause);
     assert_eq!(
         cause.and_then(Option::as_ref).map(ToString::to_string),
-        Some("both masters are on node n1".to_string())
+        Some("several masters are on node n1".to_string())
     );
     // If its replica is on the same node, the primary of slot a moves instead.
     let other = world(&after(60_000), [ON_1, ON_2, ON_1, ON_1]);
@@ -394,7 +394,17 @@ fn scaling_down_stops_a_replica_only_after_its_writes_are_merged() {
     let plan = world(rest, [HEALTHY; 4]);
     assert_eq!(steps(&plan), ["stop dm-a-1", "stop dm-b-1"]);
     let behind = world(rest, [HEALTHY, ", link: connecting", HEALTHY, HEALTHY]);
-    assert_eq!(steps(&behind), ["stop dm-b-1"]);
+    assert_eq!(steps(&behind), ["stop dm-a-1", "stop dm-b-1"]);
+    let ahead = plan_of(&format!(
+        "
+{rest}
+{FIRST_CLAIMS}
+instances:
+  dm-a-0: {{role: double_master, epoch: 1, holds: {{1: 9}}}}
+  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, link: connecting, holds: {{1: 10}}}}
+"
+    ));
+    assert!(!steps(&ahead).contains(&"stop dm-a-1".into()), "{ahead}");
 }
 
 #[test]
