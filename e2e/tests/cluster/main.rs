@@ -18,6 +18,7 @@ mod backup;
 mod blind;
 mod copy;
 mod cuts;
+mod driver;
 mod duplication;
 mod encryption;
 mod foreign_cluster;
