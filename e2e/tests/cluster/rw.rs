@@ -141,23 +141,21 @@ fn clients_of_a_slot_return_with_its_service_and_are_never_refused() {
         pair.request("switchover", "a").unwrap();
         let limit = Duration::from_mins(1);
         let mut was_away = false;
-        wait_until(
-            "the client has left and returned",
-            HEAL_LIMIT,
-            || match request.query::<(Vec<String>,)>(&mut connection) {
-                Ok((setting,)) => {
-                    let is_home = setting.contains(&old.server_id.to_string());
-                    was_away |= !is_home;
-                    ensure!(was_away && is_home, "it is at {setting:?}");
-                    Ok(())
-                }
-                Err(error) => {
-                    assert!(error.is_io_error(), "{error}");
-                    connection = service.connect()?;
-                    Err(error.into())
-                }
-            },
-        )
+        wait_until("the client has left and returned", limit, || match request
+            .query::<(Vec<String>,)>(&mut connection)
+        {
+            Ok((setting,)) => {
+                let is_home = setting.contains(&old.server_id.to_string());
+                was_away |= !is_home;
+                ensure!(was_away && is_home, "it is at {setting:?}");
+                Ok(())
+            }
+            Err(error) => {
+                assert!(error.is_io_error(), "{error}");
+                connection = service.connect()?;
+                Err(error.into())
+            }
+        })
         .unwrap();
         redis::cmd("PING").exec(&mut settled).unwrap();
     });
