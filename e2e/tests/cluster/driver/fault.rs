@@ -17,6 +17,9 @@ use super::world::{CERTIFICATE, World};
 
 /// Duration of a fault that the operator must sit out. It exceeds `restartHungMs` and the operator's Lease.
 const OUTAGE: Duration = Duration::from_secs(25);
+/// Time for which kube-proxy and the controllers may still back off after the API server has returned. Until then,
+/// Services would not follow the next failover.
+const WATCH_BACKOFF: Duration = Duration::from_mins(1);
 const CERTIFICATE_LIFE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -144,7 +147,11 @@ impl Fault {
             sleep(OUTAGE);
         }
         world.evidence.note("  the fault ends");
-        world.end_faults()
+        world.end_faults()?;
+        if self == Self::ApiStopped {
+            sleep(WATCH_BACKOFF);
+        }
+        Ok(())
     }
 }
 
