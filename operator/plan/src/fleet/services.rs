@@ -13,7 +13,7 @@ use tandem_proto::status::InstanceStatus;
 use super::rw::{self, follows_term, has_failed_to_take};
 use super::specification::Fleet;
 use super::state::GroupState;
-use crate::detection::Testimony;
+use crate::detection::{Testimony, is_booting};
 use crate::events::{Event, Reason};
 use crate::group::Decision;
 use crate::observed::{Observed, accepts_writes, defect};
@@ -217,13 +217,16 @@ fn has_no_answers(groups: &[GroupState<'_>], observed: &Observed) -> bool {
 }
 
 /// Whether an instance that predates this operator may still answer its first probe. It keeps its clients for two hang
-/// timeouts, even if other instances have already answered.
+/// timeouts, even if other instances have already answered. While another observer shows that it works, it keeps them
+/// for the whole startup grace period, in which its group has no known primary.
 fn awaits_first_answer(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
+    let timing = &fleet.timing;
+    let works = || is_booting(name, observed, timing) && is_out_of_reach(name, observed, timing);
     observed.instances.get(name).is_some_and(|seen| {
         seen.predates_operator
             && seen.answer.is_none()
             && !seen.is_gone()
-            && seen.silent_ms < 2 * fleet.timing.hang_ms
+            && (seen.silent_ms < 2 * timing.hang_ms || works())
     })
 }
 

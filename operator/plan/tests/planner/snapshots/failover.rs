@@ -228,6 +228,10 @@ instances:
     };
     let before = "dm-a -> dm-a-0; dm-b -> dm-b-0; dm-ro -> dm-b-1 dm-a-1; dm-rw -> dm-a-0";
     assert_eq!(services(300), before);
+    // The other master hears dm-a-0.
+    let heard = services(2000);
+    assert!(heard.starts_with("dm-a -> dm-a-0;"), "{heard}");
+    assert!(heard.ends_with("dm-rw -> dm-a-0"), "{heard}");
     assert_ne!(
         services(60_000),
         before,
