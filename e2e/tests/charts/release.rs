@@ -169,7 +169,7 @@ fn a_database_with_the_values_of_the_guide_passes_its_test_and_outlives_its_rele
     let (repository, tag) = image.rsplit_once(':').context("the image has no tag")?;
     let further = json!({
         "aliases": {"rw": ["shop-redis-master"]},
-        "spec": {"failover": usual_spec()["failover"]},
+        "spec.failover": usual_spec()["failover"],
         "test": {"repository": repository, "tag": tag},
     });
     let install = || {
