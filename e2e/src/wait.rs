@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-/// Polling interval.
-const LOOK_INTERVAL: Duration = Duration::from_millis(100);
+/// The polling interval is a tenth of the time that has passed, within these bounds.
+const LOOK_INTERVAL_MIN: Duration = Duration::from_millis(100);
+const LOOK_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// Polls `look` until it succeeds, and returns its value. After `limit`, fails with `what` and the last error as the
 /// cause.
@@ -14,14 +15,18 @@ pub fn wait_until<T>(
     limit: Duration,
     mut look: impl FnMut() -> Result<T>,
 ) -> Result<T> {
-    let deadline = Instant::now() + limit;
+    let start = Instant::now();
+    let deadline = start + limit;
     loop {
         match look() {
             Ok(value) => return Ok(value),
             Err(last) if Instant::now() >= deadline => {
                 return Err(last.context(format!("after {} s still not: {what}", limit.as_secs())));
             }
-            Err(_) => std::thread::sleep(LOOK_INTERVAL),
+            Err(_) => {
+                let interval = start.elapsed() / 10;
+                std::thread::sleep(interval.clamp(LOOK_INTERVAL_MIN, LOOK_INTERVAL_MAX));
+            }
         }
     }
 }

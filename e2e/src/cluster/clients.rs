@@ -13,10 +13,11 @@ use crate::story::{Ledger, Writers};
 const GAP_MIN: Duration = Duration::from_millis(20);
 
 /// Returns the pace of the clients. Their pause is short compared with the measured gaps, and they reconnect when a
-/// reply takes half a second.
+/// reply takes half a second. On a busy machine they write less, and leave the processors to the cluster.
 pub fn pace() -> Pace {
+    let pause_ms = if timeout_factor() == 1 { 2 } else { 50 };
     Pace {
-        pause: Duration::from_millis(2),
+        pause: Duration::from_millis(pause_ms),
         timeout: Duration::from_millis(500) * timeout_factor(),
     }
 }

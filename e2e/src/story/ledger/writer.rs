@@ -15,6 +15,8 @@ use crate::story::begin::timestamp;
 use crate::story::instance::Instance;
 
 const RECONNECT_PAUSE: Duration = Duration::from_millis(2);
+/// The longest pause of writers while a story waits for them.
+const AWAITED_PAUSE_MAX: Duration = Duration::from_millis(2);
 const GAP_MIN: Duration = Duration::from_millis(20);
 /// Number of errors that a writer records.
 const FAILURES_MAX: usize = 8;
@@ -41,6 +43,18 @@ impl Default for Pace {
 struct Shared {
     is_over: AtomicBool,
     acknowledged: AtomicU64,
+    /// The number of acknowledged writes that a story waits for.
+    awaited: AtomicU64,
+}
+
+impl Shared {
+    fn pause(&self, pace: Pace) -> Duration {
+        if self.acknowledged.load(Ordering::Relaxed) < self.awaited.load(Ordering::Relaxed) {
+            pace.pause.min(AWAITED_PAUSE_MAX)
+        } else {
+            pace.pause
+        }
+    }
 }
 
 /// Running writers; they stop at drop.
@@ -73,9 +87,10 @@ impl Writers {
         self.shared.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits until this many more writes were acknowledged.
+    /// Waits until this many more writes were acknowledged. Slow writers hurry meanwhile.
     pub fn wait_for_more(&self, count: u64) -> Result<()> {
         let wanted = self.acknowledged() + count;
+        self.shared.awaited.fetch_max(wanted, Ordering::Relaxed);
         let what = format!("{count} more acknowledged writes");
         wait_for(&what, Duration::from_mins(1), || {
             Ok((self.acknowledged() >= wanted).then_some(()))
@@ -108,7 +123,7 @@ fn write(own: &str, instance: Instance, pace: Pace, shared: &Shared) -> Ledger {
     let mut life = 0;
     while !shared.is_over.load(Ordering::Relaxed) {
         let Ok(mut connection) = instance.connect_with(pace.timeout) else {
-            std::thread::sleep(RECONNECT_PAUSE);
+            std::thread::sleep(RECONNECT_PAUSE.max(pace.pause));
             continue;
         };
         let keys = format!("{own}c{life}:");
@@ -149,7 +164,7 @@ fn write_until_refused(
         }
         *last = Instant::now();
         if !pace.pause.is_zero() {
-            std::thread::sleep(pace.pause);
+            std::thread::sleep(shared.pause(pace));
         }
     }
 }
