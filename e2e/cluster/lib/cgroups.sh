@@ -1,6 +1,8 @@
 # A folder in the cgroup tree for each node: its pods live below it.
 
 CGROUPS=/sys/fs/cgroup
+# Clusters in different network namespaces share the tree.
+CGROUP_PREFIX=${STATE##*/}-
 
 is_unified() { [ -f "$CGROUPS/cgroup.controllers" ]; }
 
@@ -23,9 +25,9 @@ check_cgroups() {
 make_cgroup() {
     local root file
     for root in $(hierarchies); do
-        mkdir -p "$root/$1"
+        mkdir -p "$root/$CGROUP_PREFIX$1"
         for file in cpuset.cpus cpuset.mems; do
-            if [ -f "$root/$file" ]; then cat "$root/$file" >"$root/$1/$file"; fi
+            if [ -f "$root/$file" ]; then cat "$root/$file" >"$root/$CGROUP_PREFIX$1/$file"; fi
         done
     done
     if is_unified; then
@@ -39,7 +41,7 @@ make_cgroup() {
 cgroup_processes() {
     local root
     for root in $(hierarchies); do
-        [ ! -d "$root/$1" ] || find "$root/$1" -name cgroup.procs -exec cat {} + 2>/dev/null
+        [ ! -d "$root/$CGROUP_PREFIX$1" ] || find "$root/$CGROUP_PREFIX$1" -name cgroup.procs -exec cat {} + 2>/dev/null
     done | sort -un
 }
 
@@ -47,6 +49,6 @@ cgroup_processes() {
 remove_cgroup() {
     local root
     for root in $(hierarchies); do
-        [ ! -d "$root/$1" ] || find "$root/$1" -depth -type d -exec rmdir {} + 2>/dev/null || true
+        [ ! -d "$root/$CGROUP_PREFIX$1" ] || find "$root/$CGROUP_PREFIX$1" -depth -type d -exec rmdir {} + 2>/dev/null || true
     done
 }

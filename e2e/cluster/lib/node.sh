@@ -119,7 +119,7 @@ tlsCertFile: $PKI/$node.crt
 tlsPrivateKeyFile: $PKI/$node.key
 containerRuntimeEndpoint: unix://$(node_socket "$node")
 cgroupDriver: cgroupfs
-cgroupRoot: /$node
+cgroupRoot: /$CGROUP_PREFIX$node
 failCgroupV1: false
 failSwapOn: false
 enforceNodeAllocatable: [pods]
