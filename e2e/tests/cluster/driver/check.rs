@@ -75,7 +75,6 @@ pub(super) fn reports(world: &World, kind: &str, reason: &str, limit: Duration) 
         Ok(())
     };
     wait_until(&format!("{kind} has the reason {reason}"), limit, || {
-        std::thread::sleep(PAUSE);
         world.statuses()?.iter().try_for_each(has_it)
     })
 }
@@ -91,7 +90,6 @@ pub(super) fn encrypts(world: &World, reason: &str) -> Result<()> {
 pub(super) fn settles(world: &World) -> Result<Layout> {
     let mut stable: Option<(Layout, Instant)> = None;
     wait_until("the operator is idle", HEAL_LIMIT, || {
-        std::thread::sleep(PAUSE);
         let earlier = stable.take();
         is_whole(world)?;
         for service in world.stage.list::<Service>("")? {

@@ -17,9 +17,6 @@ use super::world::{CERTIFICATE, World};
 
 /// Duration of a fault that the operator must sit out. It exceeds `restartHungMs` and the operator's Lease.
 const OUTAGE: Duration = Duration::from_secs(25);
-/// Time for which kube-proxy and the controllers may still back off after the API server has returned. Until then,
-/// Services would not follow the next failover.
-const WATCH_BACKOFF: Duration = Duration::from_mins(1);
 const CERTIFICATE_LIFE: Duration = Duration::from_secs(20);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -148,8 +145,8 @@ impl Fault {
         }
         world.evidence.note("  the fault ends");
         world.end_faults()?;
-        if self == Self::ApiStopped {
-            sleep(WATCH_BACKOFF);
+        if matches!(self, Self::ApiStopped | Self::ApiHung) {
+            world.wait_for_routes()?;
         }
         Ok(())
     }
@@ -235,7 +232,8 @@ fn expire_certificate(world: &World, load: &Load) -> Result<()> {
         .authority
         .secret_valid_for(CERTIFICATE, CERTIFICATE_LIFE)?;
     world.stage.apply(&secret.to_string())?;
-    sleep(CERTIFICATE_LIFE);
+    let limit = CERTIFICATE_LIFE + REPORT_LIMIT;
+    check::reports(world, "CertificateHealthy", "Expired", limit)?;
     wait_until("new clients reject the certificate", HEAL_LIMIT, || {
         ensure!(check::accepts_writes(&copies).is_err(), "they are served");
         Ok(())

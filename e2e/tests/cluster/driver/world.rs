@@ -1,10 +1,12 @@
 //! The resource of one seed, as its owner and its clients see it.
 
 use std::net::SocketAddr;
+use std::time::Instant;
 
 use anyhow::{Context as _, Result, ensure};
 use fastrand::Rng;
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim, Pod, Service};
+use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::ResourceExt as _;
 use serde_json::{Value, json};
 use tandem_api::{
@@ -29,6 +31,8 @@ pub(super) const SPREAD_DELAY_MS: u64 = 2_000;
 const NAME: &str = "it";
 /// The other side of a duplication, which shares the namespace and the operator.
 const REMOTE: &str = "far";
+/// A Service that the operator does not manage.
+const CANARY: &str = "canary";
 const PASSWORD: &str = "password-of-the-driver";
 const PORT: u16 = 6379;
 /// Number of shards, and of partitions.
@@ -174,6 +178,37 @@ impl<'a> World<'a> {
         self.stage.heal_all()?;
         wait_until("two operators", HEAL_LIMIT, || self.operator.scale(2))?;
         self.operator.wait_until_led().map(drop)
+    }
+
+    /// Waits until Kubernetes applies changes of Services again, and records how long each of its parts took.
+    ///
+    /// The controller manager and kube-proxy back off while the API server is away. Until their watches resume, no
+    /// Service follows a failover; see `docs/concepts/routing.md`.
+    pub(super) fn wait_for_routes(&self) -> Result<()> {
+        let begun = Instant::now();
+        let canary = json!({
+            "apiVersion": "v1", "kind": "Service", "metadata": {"name": CANARY},
+            "spec": {"selector": {(labels::RESOURCE): self.kind.fleets()[0]}, "ports": [{"port": PORT}]},
+        });
+        wait_until("a new Service is accepted", HEAL_LIMIT, || {
+            self.stage.apply(&canary.to_string())
+        })?;
+        let selector = format!("kubernetes.io/service-name={CANARY}");
+        wait_until("it has endpoints", HEAL_LIMIT, || {
+            let slices = self.stage.list::<EndpointSlice>(&selector)?;
+            ensure!(!slices.is_empty(), "it has none");
+            Ok(())
+        })?;
+        let listed = begun.elapsed();
+        let client = self.client_of(service(self.stage, CANARY)?.address())?;
+        wait_until("it is routed", HEAL_LIMIT, || {
+            client.status_within(PROBE_TIMEOUT)
+        })?;
+        self.evidence.note(format_args!(
+            "  a new Service has endpoints after {listed:.1?}, and a route after {:.1?}",
+            begun.elapsed()
+        ));
+        self.stage.delete::<Service>(CANARY, None)
     }
 
     /// Returns the status of each fleet. Fails while one describes an older generation.
