@@ -75,7 +75,7 @@ fn a_single_master_grows_into_three_shards_and_its_address_outlasts_it() {
     let stage = Stage::begin("growth").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let mut spec = template(2);
-    spec["config"]["cluster-emulation"] = "old-rw 6379".into();
+    spec["config"]["cluster-emulation"] = "old.example 6379".into();
     spec["config"]["hz"] = "11".into();
     spec["networkPolicy"] = json!({"clients": [{"podSelector": {}}]});
     spec["services"]["rw"] =
@@ -93,7 +93,7 @@ fn a_single_master_grows_into_three_shards_and_its_address_outlasts_it() {
     let spec = json!({"shards": 3, "partitions": 6, "growFrom": "old", "template": shard});
     apply(&stage, &spec).unwrap();
     let mut count = 0;
-    wait_until("the cluster has grown", 2 * HEAL_LIMIT, || {
+    let status = wait_until("the cluster has grown", 2 * HEAL_LIMIT, || {
         for _ in 0..20 {
             client.expect(
                 &["SET", &format!("number-{count}"), &count.to_string()],
@@ -104,6 +104,8 @@ fn a_single_master_grows_into_three_shards_and_its_address_outlasts_it() {
         balanced_status(&stage)
     })
     .unwrap();
+    let grown = status.conditions.iter().find(|it| it.kind == "Grown");
+    assert!(grown.unwrap().message.contains("without externalAccess"));
     client.set_all("after");
     let job = stage.list::<Pod>("job-name").unwrap().remove(0);
     let log = stage.log(&job.name_any()).unwrap();

@@ -127,10 +127,22 @@ impl Cluster {
         }
     }
 
+    /// Returns the side whose addresses are given to the clients of `side`.
+    ///
+    /// A cluster without `externalAccess` has only internal ones. Its growth must not wait for others: an exposed
+    /// Service need not have external clients, and manifests for earlier releases grow without that field.
+    pub fn announced_side(&self, side: Side) -> Side {
+        if self.shared.valid.external_access.is_some() {
+            side
+        } else {
+            Side::Internal
+        }
+    }
+
     /// Builds a Service that leads to any shard. It selects the pods of `-ro`, which has none during a restore.
     pub(crate) fn seed(&self, name: &str, side: Side) -> Option<Child> {
         let mut port = port("redis", PORT_REDIS);
-        if side == Side::External && self.shared.valid.external_access.is_some() {
+        if self.announced_side(side) == Side::External {
             port.target_port = Some(IntOrString::Int((PORT_REDIS + EXTERNAL_OFFSET).into()));
         }
         let mut selector = names::cluster_selector(&self.wanted.name);

@@ -172,6 +172,7 @@ impl Round<'_> {
                     .await?;
             }
             *state = Box::pin(self.keep_job(side)).await?;
+            self.warn_of_internal_addresses(state, side);
         }
         match (found, state.stage) {
             (Some(source), Stage::HandedOver | Stage::Undone) => {
@@ -179,6 +180,7 @@ impl Round<'_> {
                 let side = if state.stage == Stage::Undone {
                     None
                 } else {
+                    self.warn_of_internal_addresses(state, side);
                     side
                 };
                 self.entrances
@@ -213,6 +215,17 @@ impl Round<'_> {
         Growth::at(stage, self.cluster, self.source)
     }
 
+    /// Adds a warning if the source may have clients that cannot reach the shards.
+    fn warn_of_internal_addresses(&self, state: &mut Growth, side: Option<Side>) {
+        if side.is_some_and(|it| self.cluster.announced_side(it) != it) {
+            state.message = format!(
+                "{}. {}-rw is exposed, but clients outside of Kubernetes cannot reach the shards without \
+                 externalAccess in the template",
+                state.message, self.source
+            );
+        }
+    }
+
     /// Returns the state of the Job. `side` is that of the source's clients, if the source exists.
     async fn keep_job(&self, side: Option<Side>) -> Result<Growth, Error> {
         let desired = &self.cluster.shared;
@@ -243,15 +256,15 @@ impl Round<'_> {
         let stated: Vec<&str> = desired.valid.config.keys().map(String::as_str).collect();
         // Unlike options, variables do not fail with the image of an earlier release.
         let mut variables = vec![(KEPT_SETTINGS_VARIABLE, stated.join(","))];
-        match (side, &self.external) {
+        let announced = side.map(|it| self.cluster.announced_side(it));
+        match (announced, &self.external) {
             (Some(Side::Internal), _) => {}
             (Some(Side::External), Some(address)) => {
                 variables.push((REDIRECT_VARIABLE, address.to_string()));
             }
             (Some(Side::External), None) => {
                 state.message = format!(
-                    "{source}-rw is exposed, so the copy begins when all shards have external addresses; that needs \
-                     externalAccess in the template"
+                    "{source}-rw is exposed, so the copy begins when all shards have external addresses"
                 );
                 return Ok(state);
             }

@@ -76,6 +76,16 @@ fn clients_of_an_exposed_service_are_external_unless_they_are_given_its_internal
     }
 }
 
+#[test]
+fn only_a_cluster_with_external_access_announces_external_addresses() {
+    let internal = cluster(&json!({}));
+    assert_eq!(internal.announced_side(Side::External), Side::Internal);
+    let exposed = cluster(&json!({"externalAccess": {"type": "NodePort"}}));
+    for side in [Side::Internal, Side::External] {
+        assert_eq!(exposed.announced_side(side), side);
+    }
+}
+
 #[tokio::test]
 async fn the_load_balancer_and_the_secret_pass_to_the_cluster() {
     let balancer = json!({
