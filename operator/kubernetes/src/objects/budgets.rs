@@ -35,6 +35,9 @@ impl Surplus {
 ///
 /// As many replicas may be evicted as there are groups: two can share a node, and an evicted one may be unschedulable
 /// elsewhere. In quorum mode those could be the majority of one group, so each group has its own budget.
+///
+/// The only replica of a group has no budget, even if every write needs it, because its node could never be drained.
+/// A quorum that is shrinking to one replica keeps its budget until the surplus voters are gone.
 pub(super) fn budgets(desired: &Desired, surplus: &Surplus) -> Vec<PodDisruptionBudget> {
     let groups = &desired.valid.groups;
     if desired.valid.budgets.allow_consolidation {
@@ -50,7 +53,9 @@ pub(super) fn budgets(desired: &Desired, surplus: &Surplus) -> Vec<PodDisruption
     let primaries = groups.len() as i32 - i32::from(has_no_replica && !has_quorum);
     let primaries = surplus.primaries_max.unwrap_or(primaries);
     let mut budgets = vec![budget(desired, Some(ROLE_PRIMARY), None, primaries)];
-    let staying = groups.iter().filter(|group| group.replicas > 1);
+    let staying = groups
+        .iter()
+        .filter(|group| group.replicas > 1 || (group.is_quorum && surplus.replicas_of(group) > 1));
     let staying = staying.map(|group| (&group.name, surplus.replicas_of(group) - 1));
     let of_replicas = |group, count| budget(desired, Some(ROLE_REPLICA), group, count);
     if has_quorum {

@@ -61,6 +61,20 @@ async fn a_surplus_replica_allows_no_second_eviction() {
 }
 
 #[tokio::test]
+async fn a_quorum_of_two_has_a_budget_for_replicas_only_while_it_has_a_surplus_one() {
+    let server = Server::new();
+    let spec = json!({"replicasPerMaster": 1, "sync": {"mode": "Quorum"}});
+    let fixture = with_pods(&server, &spec, &["dm-a-0", "dm-a-2"]).await;
+    fixture
+        .wait("a budget", |it| minimum(it, "dm-a-replica") == 1)
+        .await;
+    server.delete("pods", "dm-a-2");
+    fixture
+        .wait("no budget", |it| minimum(it, "dm-a-replica").is_null())
+        .await;
+}
+
+#[tokio::test]
 async fn a_service_notes_another_master_until_no_clients_can_be_left_there() {
     let server = Server::new();
     let mut fixture = with_pods(&server, &json!({}), &["dm-a-0"]).await;
