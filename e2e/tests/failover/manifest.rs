@@ -162,6 +162,11 @@ fn a_manifest_with_tls_runs_with_a_warning() {
     local
         .wait_until("a warning", HEAL_TIMEOUT, has_warned)
         .unwrap();
+    local
+        .wait_until("a lasting condition", HEAL_TIMEOUT, |report| {
+            report.is("Ready") && report.conditions.iter().any(|it| it.reason == "NoEffect")
+        })
+        .unwrap();
 }
 
 #[test]

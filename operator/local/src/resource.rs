@@ -99,6 +99,8 @@ impl Resource {
         (fleet.maintenance, fleet.pause) = (new.maintenance, new.pause);
         (fleet.groups, fleet.edges) = (new.groups, new.edges);
         fleet.external = new.external;
+        // The status has to say at once that a restart will not apply it either.
+        fleet.tls = new.tls;
         for (name, address) in self.runtime.update(&fleet, &to_json(&object)?).await? {
             self.announcer.say(format!("{name} on {address}"));
         }

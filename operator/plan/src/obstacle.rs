@@ -38,7 +38,7 @@ pub enum ObstacleKind {
     RestoreFailed,
     /// The Service `-rw` selects a master, but Kubernetes does not route clients to it.
     NotRouted,
-    /// `spec.config` has a setting without effect. The resource stays ready.
+    /// A key of `spec.config` has no effect, or `spec.tls` in `tandem local`. The resource stays ready.
     ConfigIgnored,
     /// A volume cannot be resized as specified. The resource stays ready.
     VolumeNotResized,

@@ -19,7 +19,7 @@ use tandem_plan::fleet::Fleet;
 use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
 use tandem_plan::suffix::SUFFIX_RW;
-use tandem_plan::{Address, Claim, Obstacle};
+use tandem_plan::{Address, Claim, Obstacle, ObstacleKind};
 use tokio::sync::Notify;
 
 use super::args::{arguments, write_config};
@@ -410,6 +410,16 @@ impl Runtime for ProcessRuntime {
 
     fn obstacles(&self) -> Vec<Obstacle> {
         let mut obstacles = server_config::ignored(&self.inventory.read().valid.config);
+        // A refusal or real TLS would break manifests and clients that earlier releases have served.
+        if self.inventory.read().valid.tls.is_some() {
+            obstacles.push(Obstacle {
+                kind: ObstacleKind::ConfigIgnored,
+                message: "spec.tls needs Kubernetes: these connections are not encrypted. Remove it, or run \
+                          `tandem server` with `tls-port`."
+                    .into(),
+                cuts_off: false,
+            });
+        }
         obstacles.extend(self.users_obstacle.lock().clone());
         obstacles
     }
