@@ -6,6 +6,8 @@ mod endpoint;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tandem_plan::Address;
@@ -29,8 +31,11 @@ pub use endpoint::{BULK_TIMEOUT, Endpoint, Server, ServerParser, call_for_bytes,
 pub use tandem_client::tls::Usage;
 pub use tandem_client::{Connection, Error as Failure, Pipeline};
 
-/// Timeout for connecting, including authentication.
-pub const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for the TCP handshake. The kernel answers it, however busy the instance is.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Time for which a login may stay unanswered before the next password is tried as well.
+const NEXT_PASSWORD_DELAY: Duration = Duration::from_millis(500);
 
 /// Timeout for a short command.
 pub const COMMAND_TIMEOUT: Duration = Duration::from_secs(2);
@@ -103,7 +108,7 @@ pub struct InstanceClient {
 }
 
 impl InstanceClient {
-    /// Connects without TLS. `response_timeout` applies to each command.
+    /// Connects without TLS. `response_timeout` applies to the login and to each command.
     pub async fn connect(
         address: &Address,
         password: Option<&str>,
@@ -118,16 +123,7 @@ impl InstanceClient {
         password: Option<&str>,
         response_timeout: Duration,
     ) -> Result<Self, Error> {
-        let connecting = async {
-            let stream = tandem_client::connect((address.host.as_str(), address.port)).await?;
-            let mut connection = access.connect(stream).await?;
-            if let Some(password) = password {
-                connection.authenticate(password, CONNECT_TIMEOUT).await?;
-            }
-            Ok(connection)
-        };
-        let connected = timeout(CONNECT_TIMEOUT, connecting).await;
-        let connected = connected.unwrap_or(Err(Failure::Timeout(CONNECT_TIMEOUT)));
+        let connected = log_in(address, access, password, response_timeout).await;
         let connection = connected.map_err(|source| Error::Command {
             address: address.clone(),
             verb: "connect".into(),
@@ -141,21 +137,41 @@ impl InstanceClient {
         })
     }
 
-    /// Tries each password in turn, then none. An instance delays its reply after recent failed logins, so a timeout
-    /// also moves on to the next password.
+    /// Tries each password in turn, then none.
+    ///
+    /// A late reply says nothing about a password: the instance may be busy, or delay it after recent failed logins.
+    /// So that login stays pending while the next one begins.
     pub async fn connect_with_any(
         address: &Address,
         access: &Access,
         response_timeout: Duration,
     ) -> Result<Self, Error> {
-        for (at, password) in access.passwords.iter().enumerate() {
-            let is_last = at + 1 == access.passwords.len();
-            match Self::open(address, access, Some(password), response_timeout).await {
-                Err(error) if error.is_wrong_password() || (error.is_timeout() && !is_last) => {}
-                outcome => return outcome,
+        let mut untried = access.passwords.iter();
+        let mut logins = FuturesUnordered::new();
+        let mut timed_out = None;
+        loop {
+            if let Some(password) = untried.next() {
+                logins.push(Self::open(
+                    address,
+                    access,
+                    Some(password),
+                    response_timeout,
+                ));
+            }
+            let Ok(ended) = timeout(NEXT_PASSWORD_DELAY, logins.next()).await else {
+                continue;
+            };
+            match ended {
+                Some(Err(error)) if error.is_wrong_password() => {}
+                Some(Err(error)) if error.is_timeout() => timed_out = Some(error),
+                Some(outcome) => return outcome,
+                None => break,
             }
         }
-        Self::open(address, access, None, response_timeout).await
+        match timed_out {
+            Some(error) => Err(error),
+            None => Self::open(address, access, None, response_timeout).await,
+        }
     }
 
     pub(crate) fn into_connection(self) -> Connection {
@@ -280,9 +296,15 @@ impl InstanceClient {
         .await
     }
 
-    /// Sends [`AdminCommand::Disconnect`].
+    /// Sends [`AdminCommand::Drain`], or [`AdminCommand::Disconnect`] to a release up to 0.1.0, which refuses that.
     pub async fn disconnect_clients(&mut self) -> Result<(), Error> {
-        self.run(AdminCommand::Disconnect).await
+        match self.run(AdminCommand::Drain).await {
+            Err(Error::Command {
+                source: Failure::Refused(_),
+                ..
+            }) => self.run(AdminCommand::Disconnect).await,
+            outcome => outcome,
+        }
     }
 
     /// Sends [`AdminCommand::Recall`].
@@ -376,5 +398,57 @@ impl InstanceClient {
             verb: verb.into(),
             source,
         })
+    }
+}
+
+/// Opens a connection. TLS and `AUTH` need the instance to run, so together they get as much time as a command.
+async fn log_in(
+    address: &Address,
+    access: &Access,
+    password: Option<&str>,
+    response_timeout: Duration,
+) -> Result<Connection, Failure> {
+    let connecting = tandem_client::connect((address.host.as_str(), address.port));
+    let connected = timeout(CONNECT_TIMEOUT, connecting).await;
+    let stream = connected.map_err(|_| Failure::Timeout(CONNECT_TIMEOUT))??;
+    let login = async {
+        let mut connection = access.connect(stream).await?;
+        if let Some(password) = password {
+            connection.authenticate(password, response_timeout).await?;
+        }
+        Ok(connection)
+    };
+    let outcome = timeout(response_timeout, login).await;
+    outcome.unwrap_or(Err(Failure::Timeout(response_timeout)))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_login_succeeds_after_the_next_password_was_tried() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = Address {
+            host: "127.0.0.1".into(),
+            port: listener.local_addr().unwrap().port(),
+        };
+        let access = Access {
+            passwords: vec!["current".into(), "former".into()],
+            identity: None,
+        };
+        let instance = async {
+            let (mut first, _) = listener.accept().await.unwrap();
+            let (second, _) = listener.accept().await.unwrap();
+            first.read_u8().await.unwrap();
+            first.write_all(b"+OK\r\n").await.unwrap();
+            [first, second]
+        };
+        let login = InstanceClient::connect_with_any(&address, &access, Duration::from_secs(30));
+        let (client, _streams) = tokio::join!(login, instance);
+        client.unwrap();
     }
 }
