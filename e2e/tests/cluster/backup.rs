@@ -98,6 +98,8 @@ fn a_new_resource_starts_from_the_moment_before_an_accident() {
     assert_eq!(old.pod_id(&before.name).unwrap(), pod);
 
     let clients = start_load(&old, "archive");
+    let user = ["ACL", "SETUSER", "app", "on", ">app-password"];
+    old.service("rw").unwrap().ask::<()>(&user).unwrap();
     old.request("switchover", "a").unwrap();
     old.wait_until_served(&before).unwrap();
     clients.wait_for_more(SOME).unwrap();
@@ -126,6 +128,13 @@ fn a_new_resource_starts_from_the_moment_before_an_accident() {
     new.apply(&spec).unwrap();
     let status = new.wait_until("it is ready", 2 * HEAL_LIMIT, |it| it.holds("Ready"));
     assert!(status.unwrap().holds("Restored"));
+    wait_until("every instance knows the user", HEAL_LIMIT, || {
+        for instance in new.instances()? {
+            instance.ask::<()>(&["AUTH", "app", "app-password"])?;
+        }
+        Ok(())
+    })
+    .unwrap();
     new.nothing_is_lost(&ledger).unwrap();
     assert_eq!(
         stage.list::<Job>("tandem.dev/restore-of=dm").unwrap().len(),

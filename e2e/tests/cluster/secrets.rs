@@ -1,4 +1,5 @@
-//! A password that is changed under load: clients with either one are served, no link is refused.
+//! A password that is changed under load: clients with either one are served, no link is refused. A new pod gets
+//! the new password, and the last valid users.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -15,6 +16,8 @@ use tandem_proto::status::LinkState;
 use super::support::{SOME, epochs, replicas_of, start_load, wait_for_another_pod};
 
 const SECRET: &str = "dm-password";
+const USERS_SECRET: &str = "dm-users";
+const USERS: &str = "user app on >app-password ~* +@all";
 const OLD: &str = "the-first-password";
 const NEW: &str = "the-second-password";
 /// How long the operator lacks the password that the instances accept.
@@ -83,19 +86,24 @@ fn a_password_is_changed_under_load_and_no_link_or_client_is_refused() {
     assert_eq!(ledger.unanswered(), 0, "a client was thrown out");
     told_once(&stage).unwrap();
     pair.nothing_is_lost(&ledger).unwrap();
-    a_new_pod_has_the_new_password(&stage, &pair);
+    a_new_pod_has_the_new_password_and_the_last_valid_users(&stage, &pair);
     assert_eq!(epochs(&pair.status().unwrap()).unwrap(), before);
 }
 
 fn with_the_old_password(stage: &Stage) -> Result<Pair<'_>> {
     give(stage, OLD)?;
+    give_users(stage, USERS)?;
     let mut spec = usual_spec();
-    spec["auth"] = json!({"secretName": SECRET});
+    spec["auth"] = json!({"secretName": SECRET, "usersSecretName": USERS_SECRET});
     Pair::start_with(stage, &spec, Some(OLD))
 }
 
 fn give(stage: &Stage, password: &str) -> Result<()> {
     stage.apply_secret(SECRET, "password", password)
+}
+
+fn give_users(stage: &Stage, file: &str) -> Result<()> {
+    stage.apply_secret(USERS_SECRET, "users.acl", file)
 }
 
 fn answers(endpoint: Instance, password: &'static str) -> Result<()> {
@@ -157,13 +165,24 @@ fn told_once(stage: &Stage) -> Result<()> {
     Ok(())
 }
 
-fn a_new_pod_has_the_new_password(stage: &Stage, pair: &Pair) {
+fn a_new_pod_has_the_new_password_and_the_last_valid_users(stage: &Stage, pair: &Pair) {
     let secret: Secret = stage.get(SECRET).unwrap();
     assert_eq!(secret.data.unwrap()["password"].0, NEW.as_bytes());
+    give_users(stage, "user app oon").unwrap();
+    pair.wait_until("the users are refused", HEAL_LIMIT, |status| {
+        status.condition("UsersApplied").is_some() && !status.holds("Ready")
+    })
+    .unwrap();
     let replica = replicas_of(pair, "a").unwrap().remove(0);
     let pod = pair.pod_id(&replica.name).unwrap();
     stage.delete::<Pod>(&replica.name, None).unwrap();
     wait_for_another_pod(pair, &replica.name, &pod).unwrap();
+    wait_until("the new pod knows the user", HEAL_LIMIT, || {
+        let instance = pair.instance(&replica.name)?;
+        instance.ask::<()>(&["AUTH", "app", "app-password"])
+    })
+    .unwrap();
+    give_users(stage, USERS).unwrap();
     pair.wait_until_ready().unwrap();
     let endpoint = pair.instance(&replica.name).unwrap();
     refused(endpoint.with_password(Some(OLD))).unwrap();
@@ -188,7 +207,8 @@ fn a_password_that_was_changed_while_no_operator_ran_disturbs_no_client() {
     let since = Instant::now();
     while since.elapsed() < LOCKED_OUT {
         links_hold(&endpoints, OLD, &links);
-        clients.wait_for_more(SOME).unwrap();
+        // A long round could outlast the old password.
+        clients.wait_for_more(10).unwrap();
         // New clients reach the same targets.
         for suffix in ["rw", "ro", "a", "b"] {
             answers(pair.service(suffix).unwrap(), OLD).unwrap();
