@@ -280,11 +280,14 @@ impl Passwords {
 
     /// Creates or corrects the connection Secret.
     async fn publish(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
-        let (desired, writes) = (&*runtime.desired(), runtime.writes());
+        let desired = &*runtime.desired();
+        let writes = runtime.writes();
         let password = self.known.first().map(String::as_str);
-        let (authorities, identity) = (self.certificate.authorities.as_ref(), runtime.identity());
+        let authorities = self.certificate.authorities.as_ref();
+        let identity = runtime.identity();
         let expected = objects::connection(desired, password, authorities, identity.as_ref());
-        let (name, object) = (names::connection(&desired.valid.name), json!(expected));
+        let name = names::connection(&desired.valid.name);
+        let object = json!(expected);
         let version = runtime
             .world()
             .secret_version(&Key::new(desired.key.namespace.clone(), name.clone()));

@@ -9,7 +9,7 @@ use super::specification::GroupSpec;
 use crate::observed::Observed;
 use crate::placement::{Place, Placement};
 
-/// A place with so many instances of a group that the others are too few.
+/// A node or zone whose failure would leave a group with fewer instances than it needs.
 #[derive(Debug)]
 pub(super) struct Crowd<'a> {
     pub(super) place: Place,
