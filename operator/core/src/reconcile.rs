@@ -122,8 +122,8 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
     /// Reconciles until the future is dropped.
     pub async fn run(&mut self) {
         loop {
-            // A plan must not rely on answers from before a stall of the operator.
-            while self.tracker.is_catching_up() {
+            // A plan must not rely on answers from before a stall of the operator, nor on its leadership then.
+            while !self.runtime.confirm_leadership().await || self.tracker.is_catching_up() {
                 tokio::time::sleep(CATCH_UP_PAUSE).await;
             }
             let began = Instant::now();

@@ -61,6 +61,11 @@ pub trait Runtime: Send + Sync + 'static {
     /// A failure of this runtime.
     type Error: std::error::Error + Send + Sync + 'static;
 
+    /// Returns whether this operator is the leader. Waits while that is in doubt, as it is after a stall.
+    fn confirm_leadership(&self) -> impl Future<Output = bool> + Send {
+        async { true }
+    }
+
     /// Returns the processes and addresses of all known instances.
     fn instances(&self) -> BTreeMap<InstanceName, InstanceView>;
 

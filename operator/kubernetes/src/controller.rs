@@ -35,6 +35,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::error::Error;
+use crate::mandate::Mandate;
 use crate::watch::world::{Scope, World};
 
 pub use dispatch::{Shared, dispatch};
@@ -108,8 +109,9 @@ pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) ->
         options.metrics_address = (Ipv6Addr::UNSPECIFIED, port).into();
     }
     let metrics = Arc::new(Metrics::new().with_log_lines_dropped(log_lines_dropped));
-    let (client, namespace) = connect(&metrics).await?;
-    let world = World::new(client);
+    let mandate = Mandate::default();
+    let (client, namespace) = connect(&metrics, mandate.clone()).await?;
+    let world = World::with_mandate(client, mandate);
     let health = http::Readiness::new(Arc::clone(&world.health));
     let board = Board::default();
     let _serving = serve(&options, &metrics, &health, &board).await?;
@@ -130,8 +132,8 @@ pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) ->
     health.set_ready();
     tracing::info!(namespaces = ?scope.namespaces, image = options.image, "all watches are synchronised");
 
-    // A separate client, so that renewals of the Lease never queue behind other requests.
-    let (leading, _) = connect(&metrics).await?;
+    // A separate client, so that renewals of the Lease wait neither for other requests nor for the mandate.
+    let (leading, _) = connect(&metrics, Mandate::default()).await?;
     let namespace = options.leader_namespace.as_ref().unwrap_or(&namespace);
     let lease = format!("{namespace}/{}", options.leader_lease);
     let candidate = Candidate::new(
@@ -181,19 +183,22 @@ pub async fn manage(
         return;
     };
     let health = &shared.world.health;
+    let mandate = &shared.world.mandate;
     loop {
         health.restored().await;
         let term = async {
-            candidate.acquire().await;
+            candidate.acquire(mandate).await;
             tokio::select! {
                 _ = lead() => None,
-                reason = candidate.renew_until_lost(&shared.sight) => Some(reason),
+                reason = candidate.renew_until_lost(&shared.sight, mandate) => Some(reason),
+                () = mandate.detect_stalls() => None,
             }
         };
         let ended = tokio::select! {
             lost = term => Ok(lost),
             problem = health.lost() => Err(problem),
         };
+        mandate.end();
         shared.metrics.set_leader(false);
         shared.world.duplications.clear();
         match ended {
@@ -238,7 +243,7 @@ async fn serve(
     Ok(tasks)
 }
 
-async fn connect(metrics: &Arc<Metrics>) -> Result<(Client, String), Error> {
+async fn connect(metrics: &Arc<Metrics>, mandate: Mandate) -> Result<(Client, String), Error> {
     let config = Config::infer().await.map_err(|source| Error::Connect {
         source: Box::new(source),
     })?;
@@ -251,6 +256,7 @@ async fn connect(metrics: &Arc<Metrics>) -> Result<(Client, String), Error> {
         metrics.api_request(request.method().as_str(), request.uri());
         request
     });
-    let limited = ClientBuilder::new(connections, &namespace).with_layer(&calls::Limit::new());
+    let limited =
+        ClientBuilder::new(connections, &namespace).with_layer(&calls::Limit::new(mandate));
     Ok((limited.with_layer(&counted).build(), namespace))
 }

@@ -22,4 +22,5 @@ pub(crate) mod salvage;
 mod secret;
 pub(crate) mod shards;
 mod specification;
+mod status;
 mod users;

@@ -43,6 +43,8 @@ pub(super) enum StepError {
     /// The instance has promised a later term since the step was planned.
     #[error("an election has begun since the step was planned")]
     Election,
+    #[error("this operator has lost the leader Lease")]
+    Deposed,
     /// The runtime does not know an instance of the step, or its address.
     #[error("instance {0} is not known")]
     Unknown(InstanceName),
@@ -74,6 +76,9 @@ impl<R: Runtime> StepTask<R> {
     /// Runs the step. Every command has a timeout.
     pub(super) async fn run(&self) -> Result<Done, StepError> {
         self.check_claim().await?;
+        if !self.runtime.confirm_leadership().await {
+            return Err(StepError::Deposed);
+        }
         self.check_elections().await?;
         self.execute().await
     }

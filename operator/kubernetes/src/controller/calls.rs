@@ -1,5 +1,5 @@
 //! Limits concurrent requests to the API server. Each needs its own connection, so hundreds of starting resources
-//! would otherwise use hundreds of megabytes and overload the API server.
+//! would otherwise use hundreds of megabytes and overload the API server. A write also needs the [`Mandate`].
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -10,6 +10,8 @@ use hyper::{Method, Request, Uri};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::{BoxError, Layer, Service};
+
+use crate::mandate::Mandate;
 
 /// Concurrent requests per class.
 const CALLS_MAX: usize = 16;
@@ -54,13 +56,15 @@ impl Class {
 pub(super) struct Limit {
     urgent: Arc<Semaphore>,
     usual: Arc<Semaphore>,
+    mandate: Mandate,
 }
 
 impl Limit {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(mandate: Mandate) -> Self {
         Self {
             urgent: Arc::new(Semaphore::new(CALLS_MAX)),
             usual: Arc::new(Semaphore::new(CALLS_MAX)),
+            mandate,
         }
     }
 }
@@ -103,6 +107,8 @@ where
             Class::Urgent => (Some(Arc::clone(&self.limit.urgent)), URGENT_TIMEOUT),
             Class::Usual => (Some(Arc::clone(&self.limit.usual)), ANSWER_TIMEOUT),
         };
+        let is_write = !request.method().is_safe();
+        let mandate = self.limit.mandate.clone();
         // The future is lazy, so the request is not sent before the permit is acquired.
         let answer = self.inner.call(request);
         Box::pin(async move {
@@ -110,6 +116,9 @@ where
                 Some(permits) => Some(permits.acquire_owned().await?),
                 None => None,
             };
+            if is_write && !mandate.confirm().await {
+                return Err(BoxError::from("this operator has lost the leader Lease"));
+            }
             timeout(limit, answer).await?.map_err(Into::into)
         })
     }
@@ -143,7 +152,7 @@ mod tests {
                 pending::<Result<(), BoxError>>().await
             }
         });
-        let mut client = Limit::new().layer(server);
+        let mut client = Limit::new(Mandate::default()).layer(server);
         let mut all = |method: &Method, uri: &str| {
             let calls = (0..MANY).map(|_| client.call(call(method.clone(), uri)));
             let mut calls = join_all(calls.collect::<Vec<_>>());
@@ -157,6 +166,18 @@ mod tests {
         assert_eq!(running, CALLS_MAX);
         let (_watched, running) = all(&Method::GET, &format!("{pods}?watch=true"));
         assert_eq!(running, MANY);
+    }
+
+    #[tokio::test]
+    async fn a_former_leader_reads_but_does_not_write() {
+        let mandate = Mandate::default();
+        let server = service_fn(|_: Request<()>| async { Ok::<(), BoxError>(()) });
+        let mut client = Limit::new(mandate.clone()).layer(server);
+        let pod = "/api/v1/namespaces/ns/pods/dm-a-0";
+        let queued = client.call(call(Method::DELETE, pod));
+        mandate.end();
+        queued.await.unwrap_err();
+        client.call(call(Method::GET, pod)).await.unwrap();
     }
 
     #[test]

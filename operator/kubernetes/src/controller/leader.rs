@@ -22,6 +22,7 @@ use tandem_operator_core::system::random::random_password;
 use tokio::time::{sleep, timeout};
 
 use super::sight::Sight;
+use crate::mandate::Mandate;
 use standby::ObservedLeader;
 use timing::{DURATION, RENEW};
 
@@ -30,6 +31,8 @@ const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout of a renewal. It allows for an API server that is short of CPU.
 const RENEW_TIMEOUT: Duration = Duration::from_secs(4);
+/// Interval between renewals while the controllers wait for one.
+const RENEW_IN_DOUBT: Duration = Duration::from_millis(200);
 /// Annotation of the Lease with the address at which standbys probe the leader.
 const PROBE_ADDRESS: &str = "tandem.dev/leader-address";
 /// Annotation of the Lease with the identity of a holder that offers it.
@@ -97,12 +100,14 @@ impl Candidate {
     }
 
     /// Waits until this operator is the leader.
-    pub(super) async fn acquire(&self) {
+    pub(super) async fn acquire(&self, mandate: &Mandate) {
         let mut leader: Option<ObservedLeader> = None;
         loop {
+            let sent_at = Instant::now();
             match timeout(CALL_TIMEOUT, self.attempt(leader.as_ref(), Tenure::Keep)).await {
                 Ok(Ok(Attempt::Held)) => {
                     tracing::info!(identity = self.identity, "elected as leader");
+                    mandate.begin(sent_at);
                     return;
                 }
                 Ok(Ok(Attempt::HeldBy {
@@ -143,14 +148,23 @@ impl Candidate {
     }
 
     /// Renews the Lease until leadership is lost, and returns the reason.
-    pub(super) async fn renew_until_lost(&self, sight: &Sight) -> String {
+    pub(super) async fn renew_until_lost(&self, sight: &Sight, mandate: &Mandate) -> String {
         let mut renewed = Instant::now();
         let mut tenure = Tenure::Keep;
         loop {
-            sleep(RENEW).await;
+            let pause = if mandate.is_in_doubt() {
+                RENEW_IN_DOUBT
+            } else {
+                RENEW
+            };
+            sleep(pause).await;
             tenure = self.next_tenure(tenure, sight);
+            let sent_at = Instant::now();
             match timeout(RENEW_TIMEOUT, self.attempt(None, tenure)).await {
-                Ok(Ok(Attempt::Held)) => renewed = Instant::now(),
+                Ok(Ok(Attempt::Held)) => {
+                    renewed = Instant::now();
+                    mandate.renew(sent_at);
+                }
                 Ok(Ok(Attempt::HeldBy { holder, .. })) => return format!("{holder} leads"),
                 Ok(Ok(Attempt::Conflict)) => {}
                 Ok(Err(error)) => {

@@ -9,7 +9,7 @@ use std::time::Instant;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::{Mutex, RwLock};
-use tandem_api::{FleetStatus, GroupName, InstanceName};
+use tandem_api::{GroupName, InstanceName};
 use tandem_operator_core::instance_client::{Access, Identity};
 use tandem_operator_core::resource::server_config;
 use tandem_operator_core::runtime::{Arrangement, Claimed, InstanceView, Runtime, RwPorts};
@@ -46,8 +46,8 @@ use crate::observe::history::RunHistory;
 use crate::observe::pods::{Revision, observe_pod};
 use crate::observe::routes::Routes;
 use crate::observe::volumes;
+use crate::restore::Restore;
 use crate::restore::marks::Stage;
-use crate::restore::{self, Restore};
 use crate::watch::world::World;
 use crate::write::failures::{Part, Target};
 use crate::write::writer::Writes;
@@ -75,8 +75,8 @@ pub struct KubernetesRuntime {
     recalls: Recalls,
     pub(super) role_labels: RoleLabels,
     invitations: Invitations,
-    backups: Backups,
-    restore: Restore,
+    pub(super) backups: Backups,
+    pub(super) restore: Restore,
     ingress: Mutex<Ingress>,
     endpoints: Mutex<Endpoints>,
     /// Pending patches of the latest reconcile.
@@ -204,33 +204,6 @@ impl KubernetesRuntime {
         }
     }
 
-    /// Adds the volume claims to `status`.
-    pub fn report_volumes(&self, status: &mut FleetStatus) {
-        volumes::report(self.own(&self.desired()).all_volumes(), status);
-        let is_unused = |claim: &String| !self.own(&self.desired()).is_used_by_successor(claim);
-        status.unused_volumes.retain(is_unused);
-    }
-
-    /// Adds the backups, the archive and the restore to `status`. `previous` is the status that was published last.
-    pub fn report_backups(&self, previous: &FleetStatus, status: &mut FleetStatus) {
-        let desired = self.desired();
-        self.backups.report(&self.world, &desired, previous, status);
-        let stage = self.restore_stage(&desired);
-        // The plan may be older than the specification, and needs the condition to end the archive.
-        let is_archived = desired.valid.is_archived() || status.archive.is_some();
-        if is_archived && !stage.is_unfinished() {
-            archive::report(previous, status, self.own(&desired).archiver().as_deref());
-        }
-        if desired.valid.restore_from.is_some() {
-            restore::report(stage, previous, status);
-        }
-    }
-
-    /// Continues from the status that an earlier operator has published.
-    pub fn resume(&self, status: &FleetStatus) {
-        self.restore.resume(status);
-    }
-
     /// Returns the stage of `spec.restoreFrom`.
     pub(crate) fn restore_stage(&self, desired: &Desired) -> Stage {
         self.restore.stage(desired, &self.own(desired).volumes())
@@ -311,6 +284,10 @@ impl KubernetesRuntime {
 
 impl Runtime for KubernetesRuntime {
     type Error = Error;
+
+    async fn confirm_leadership(&self) -> bool {
+        self.world.mandate.confirm().await
+    }
 
     fn instances(&self) -> BTreeMap<InstanceName, InstanceView> {
         let specification = self.specification();
@@ -456,28 +433,8 @@ impl Runtime for KubernetesRuntime {
 
     fn duplications(&self) -> Declared {
         let desired = self.desired();
-        let declared = self.world.duplications.of(&desired);
-        let specs = declared.objects.iter().map(|object| &object.spec);
-        let specs = specs.chain(&desired.valid.external);
-        let names: Vec<&String> = specs.map(|spec| &spec.remote.secret_name).collect();
-        let invitations =
-            self.invitations
-                .get(&self.world, &desired.key.namespace, &names, &self.changed);
-        let is_read = invitations.values().all(Option::is_some);
-        let pending = || Err("it is being read".to_string());
-        let invitations = invitations.into_iter();
-        Declared {
-            invitations: invitations
-                .map(|(name, found)| (name, found.unwrap_or_else(pending)))
-                .collect(),
-            // Until all invitations are read, the objects keep their status, so that a new operator raises no false
-            // alarm.
-            ..if is_read {
-                declared
-            } else {
-                Declared::default()
-            }
-        }
+        self.invitations
+            .declared(&self.world, &desired, &self.changed)
     }
 
     fn report_duplications(&self, reports: Vec<Report>, _: &Announcer) -> Result<(), Error> {

@@ -10,11 +10,12 @@ use kube::Api;
 use parking_lot::Mutex;
 use tandem_operator_core::error::chain;
 use tandem_operator_core::resource::invitation::from_secret;
-use tandem_plan::duplication::Invitation;
+use tandem_plan::duplication::{Declared, Invitation};
 use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 
 use crate::cache::store::Key;
+use crate::desired::Desired;
 use crate::error::Error;
 use crate::watch::world::World;
 
@@ -34,9 +35,38 @@ struct CachedInvitation {
 pub(crate) struct Invitations(Mutex<BTreeMap<String, CachedInvitation>>);
 
 impl Invitations {
+    /// Returns the duplications of a resource with their invitations.
+    pub(crate) fn declared(
+        &self,
+        world: &World,
+        desired: &Desired,
+        changed: &Arc<Notify>,
+    ) -> Declared {
+        let declared = world.duplications.of(desired);
+        let specs = declared.objects.iter().map(|object| &object.spec);
+        let specs = specs.chain(&desired.valid.external);
+        let names: Vec<&String> = specs.map(|spec| &spec.remote.secret_name).collect();
+        let invitations = self.get(world, &desired.key.namespace, &names, changed);
+        let is_read = invitations.values().all(Option::is_some);
+        let pending = || Err("it is being read".to_string());
+        let invitations = invitations.into_iter();
+        Declared {
+            invitations: invitations
+                .map(|(name, found)| (name, found.unwrap_or_else(pending)))
+                .collect(),
+            // Until all invitations are read, the objects keep their status, so that a new operator raises no false
+            // alarm.
+            ..if is_read {
+                declared
+            } else {
+                Declared::default()
+            }
+        }
+    }
+
     /// Returns the latest contents of those Secrets that exist, `None` for one that is being read
     /// for the first time. `changed` is notified after each read.
-    pub(crate) fn get(
+    fn get(
         &self,
         world: &World,
         namespace: &str,

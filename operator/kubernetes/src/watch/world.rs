@@ -29,6 +29,7 @@ use crate::cache::nodes::NodeView;
 use crate::cache::slim::Cached;
 use crate::cache::store::{Cache, Key};
 use crate::decode::from_json;
+use crate::mandate::Mandate;
 use crate::objects::children::KINDS;
 
 /// Namespaces whose resources are managed; all when empty.
@@ -77,6 +78,7 @@ const POD_STARTS: usize = 16;
 /// The operator's view of the cluster.
 pub struct World {
     pub client: Client,
+    pub(crate) mandate: Mandate,
     pub pods: Cache<Pod>,
     /// Managed volume claims.
     pub volumes: Cache<PersistentVolumeClaim>,
@@ -109,9 +111,15 @@ impl Debug for World {
 
 impl World {
     pub fn new(client: Client) -> Arc<Self> {
+        Self::with_mandate(client, Mandate::default())
+    }
+
+    /// Creates the view for a client whose writes depend on `mandate`.
+    pub(crate) fn with_mandate(client: Client, mandate: Mandate) -> Arc<Self> {
         let children = KINDS.map(|kind| (kind, Cache::default())).into();
         Arc::new(Self {
             client,
+            mandate,
             pods: Cache::default(),
             volumes: Cache::default(),
             leases: Cache::default(),

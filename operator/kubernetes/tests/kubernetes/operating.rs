@@ -1,6 +1,7 @@
 //! The whole operator against the in-memory API server: secrets of resources, and the loss of the leader Lease.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tandem_api::{DoubleMaster, SingleMaster, labels};
@@ -132,4 +133,22 @@ async fn an_operator_that_loses_the_lease_stands_by_and_leads_again() {
         server.wait("it manages it again", has_service).await;
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_leader_that_was_replaced_during_a_stall_takes_no_step() {
+    let server = Server::new();
+    with_operator(&server, async |metrics| {
+        let leads = |_: &Server| metrics.encode().contains("leader 1");
+        server.wait("it leads", leads).await;
+        // The operator runs on this thread, so this is its stall. It ends before the next renewal is due.
+        std::thread::sleep(Duration::from_millis(1500));
+        let change = json!({"spec": {"holderIdentity": "another"}});
+        server.change("leases", "leader", &change);
+        server.put("doublemasters", "dm", resource(&json!({})));
+        server.wait("it stands by", |server| !leads(server)).await;
+    })
+    .await;
+    assert!(server.names("persistentvolumeclaims").is_empty());
+    assert!(server.names("pods").is_empty());
 }
