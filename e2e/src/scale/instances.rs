@@ -144,7 +144,9 @@ impl Instances {
             AdminCommand::Demote { epoch } => self.demote(pod, epoch),
             AdminCommand::Shards(ShardsCommand::Status) => as_json(&*self.shard(pod)?),
             AdminCommand::Shards(ShardsCommand::Set(new)) => self.assign(pod, &new),
-            AdminCommand::Instances(_) | AdminCommand::Disconnect => Some(Answer::Ok),
+            AdminCommand::Instances(_) | AdminCommand::Disconnect | AdminCommand::Drain => {
+                Some(Answer::Ok)
+            }
             _ => None,
         }
     }
@@ -281,6 +283,7 @@ impl Instances {
             memory_bytes: 0,
             disk_bytes: 0,
             clients_gone_ms: Some(now_ms),
+            drained_ms: Some(now_ms),
             siblings: Vec::new(),
             hub: false,
             cluster: None,

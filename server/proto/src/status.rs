@@ -95,9 +95,12 @@ pub struct InstanceStatus {
     #[serde(default)]
     pub clock_skew_ms: u64,
     /// Milliseconds since the last client that had written was disconnected; 0 while one is connected.
-    /// Clients of the `rw-port` count only while they are forwarded. Absent in older releases.
+    /// Absent in older releases.
     #[serde(default)]
     pub clients_gone_ms: Option<u64>,
+    /// As `clients_gone_ms`, but clients of the `rw-port` count only while they are forwarded. Absent up to 0.1.0.
+    #[serde(default)]
+    pub drained_ms: Option<u64>,
     /// Ids of the other known instances of its group. While one of them is away, no metadata is collected that its
     /// records might need.
     #[serde(default)]

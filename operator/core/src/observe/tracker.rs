@@ -443,6 +443,7 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
         status.disk_bytes,
     ) = (0, 0, 0);
     status.clients_gone_ms = status.clients_gone_ms.map(|gone_ms| gone_ms.min(1));
+    status.drained_ms = status.drained_ms.map(|drained_ms| drained_ms.min(1));
     status.databases.clear();
     status.conflicts = None;
     if let Some(quorum) = &mut status.quorum {
@@ -514,6 +515,7 @@ mod tests {
             }],
             "last_sync_age_ms": offset, "poisoned": false, "clock_skew_ms": 0,
             "clients_gone_ms": offset,
+            "drained_ms": offset,
         });
         serde_json::from_value(value).unwrap()
     }

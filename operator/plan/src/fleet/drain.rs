@@ -85,7 +85,7 @@ fn progress(fleet: &Fleet, seen: &InstanceObservation, left_ms: u64) -> ClientDr
     }
     let status = seen.fresh_status(&fleet.timing);
     let is_ending = seen.placement.terminating && left_ms >= TERMINATING_MS;
-    match status.and_then(|status| status.clients_gone_ms) {
+    match status.and_then(|status| status.drained_ms.or(status.clients_gone_ms)) {
         Some(gone_ms) if gone_ms < RECONNECT_MS && !is_ending => ClientDrain::Connected,
         _ => ClientDrain::Done,
     }

@@ -39,6 +39,8 @@ pub enum Message {
     Kill(u64),
     /// Disconnects clients that have written, each between two commands.
     Disconnect,
+    /// Disconnects clients that have written, except those of the `rw-port`.
+    Drain,
     /// Disconnects the clients of the client port whose connections have an age in this range of milliseconds.
     Recall(std::ops::RangeInclusive<u64>),
     /// The routing of the `rw-port` has changed.

@@ -132,6 +132,7 @@ fn administer(
             reply.ok();
         }
         (Ok(Command::Disconnect), _) => tell_workers(server, || Message::Disconnect, reply),
+        (Ok(Command::Drain), _) => tell_workers(server, || Message::Drain, reply),
         (Ok(Command::Recall { age_ms }), _) => {
             tell_workers(server, || Message::Recall(age_ms.clone()), reply);
         }

@@ -96,6 +96,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         }),
         clock_skew_ms: server.upkeep.skew_ms.load(Ordering::Relaxed),
         clients_gone_ms: Some(server.clients.writers_gone().as_millis() as u64),
+        drained_ms: Some(server.clients.drained_for().as_millis() as u64),
         siblings: meta
             .siblings
             .into_iter()

@@ -239,14 +239,39 @@ pub struct Clients {
 }
 
 /// Clients that have sent a write.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Writers {
+    /// Those that this instance serves at its `rw-port`. A drain leaves them to the route of that port.
+    at_rw_port: Presence,
+    others: Presence,
+}
+
+/// A set of clients, and the time since it became empty.
+#[derive(Debug)]
+struct Presence {
     connected: BTreeSet<u64>,
     /// When the last of them disconnected, or the start of the server.
     gone: Instant,
 }
 
-impl Default for Writers {
+impl Presence {
+    fn remove(&mut self, id: u64) {
+        if self.connected.remove(&id) {
+            self.gone = Instant::now();
+        }
+    }
+
+    /// Returns the time since the last client disconnected, which is zero only while one is connected.
+    fn absence(&self) -> Duration {
+        if self.connected.is_empty() {
+            self.gone.elapsed().max(Duration::from_millis(1))
+        } else {
+            Duration::ZERO
+        }
+    }
+}
+
+impl Default for Presence {
     fn default() -> Self {
         Self {
             connected: BTreeSet::new(),
@@ -321,26 +346,30 @@ impl Clients {
         table.administrators.remove(&id);
         drop(table);
         let mut writers = self.writers.lock();
-        if writers.connected.remove(&id) {
-            writers.gone = Instant::now();
-        }
+        writers.at_rw_port.remove(id);
+        writers.others.remove(id);
     }
 
     /// Records that a client has sent a write.
     pub fn wrote(&self, id: u64) {
-        self.writers.lock().connected.insert(id);
+        self.writers.lock().others.connected.insert(id);
+    }
+
+    /// Records that a client that this instance serves at its `rw-port` has sent a write.
+    pub fn wrote_at_rw_port(&self, id: u64) {
+        self.writers.lock().at_rw_port.connected.insert(id);
     }
 
     /// Returns the time since the last client that has written disconnected; zero while one is
     /// connected.
     pub fn writers_gone(&self) -> Duration {
         let writers = self.writers.lock();
-        if writers.connected.is_empty() {
-            // Zero means that one is connected.
-            writers.gone.elapsed().max(Duration::from_millis(1))
-        } else {
-            Duration::ZERO
-        }
+        writers.others.absence().min(writers.at_rw_port.absence())
+    }
+
+    /// As [`Self::writers_gone`], without the clients that this instance serves at its `rw-port`.
+    pub fn drained_for(&self) -> Duration {
+        self.writers.lock().others.absence()
     }
 
     /// Records that a client in a reserved place has run an administrative command.

@@ -302,12 +302,14 @@ impl Session {
         takes
     }
 
-    /// Records that the client has sent a write. Clients of the `rw-port` do not count, because its route moves them.
+    /// Records that the client has sent a write.
     #[inline]
     pub fn mark_writer(&mut self, server: &Server) {
         if !self.writer.has_written {
             self.writer.has_written = true;
-            if !self.route.is_rw {
+            if self.route.is_rw {
+                server.clients.wrote_at_rw_port(self.id);
+            } else {
                 server.clients.wrote(self.id);
             }
         }

@@ -169,16 +169,34 @@ fn every_voter_leads_to_the_elected_primary_and_forwards_until_it_is_released() 
 }
 
 #[test]
+fn a_disconnect_closes_writers_of_the_rw_port_and_a_drain_closes_the_others() {
+    let site = Site::start(&WITH_PORT);
+    open(&site, 1);
+    let mut routed = Client::connect(rw_port(&site));
+    routed.ok(&["SET", "k", "v"]);
+    assert_eq!(site.status().clients_gone_ms, Some(0));
+    let mut direct = site.client();
+    direct.ok(&["SET", "k", "v"]);
+    assert_eq!(site.status().drained_ms, Some(0));
+
+    site.client().ok(&["TANDEM", "DISCONNECT", "KEEPRW"]);
+    assert_eq!(direct.next_reply(), None);
+    routed.ok(&["SET", "k", "v"]);
+    site.client().ok(&["TANDEM", "DISCONNECT"]);
+    assert_eq!(routed.next_reply(), None);
+}
+
+#[test]
 fn a_recall_closes_only_the_applications_of_its_period_on_the_client_port() {
     let site = Site::start(&WITH_PORT);
     open(&site, 1);
     let mut routed = Client::connect(rw_port(&site));
     routed.ok(&["SET", "k", "v"]);
-    assert_ne!(site.status().clients_gone_ms, Some(0));
+    assert_ne!(site.status().drained_ms, Some(0));
     let mut reader = site.client();
     reader.expect(&[("GET k", "v")]);
     let mut operator = site.client();
-    operator.ok(&["TANDEM", "DISCONNECT"]);
+    operator.ok(&["TANDEM", "DISCONNECT", "KEEPRW"]);
     operator.ok(&["TANDEM", "DISCONNECT", "AGE", "3600000", "7200000"]);
     for _ in 0..3 {
         reader.expect(&[("GET k", "v")]);

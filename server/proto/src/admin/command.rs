@@ -57,8 +57,10 @@ pub enum AdminCommand {
     /// answer.
     Meet(Vec<Address>),
     /// `DISCONNECT`: closes the connections of the clients that have written, each between two commands.
-    /// Those of the `rw-port` follow its route instead.
     Disconnect,
+    /// `DISCONNECT KEEPRW`: as `DISCONNECT`, but spares the clients of the `rw-port`, which follow its route. It does
+    /// not wait for blocked clients and subscribers.
+    Drain,
     /// `DISCONNECT AGE min-ms max-ms`: closes the connections to the client port that have such an age, inclusive.
     /// Connections that have sent a `TANDEM` command stay.
     Recall { age_ms: RangeInclusive<u64> },

@@ -27,7 +27,7 @@ impl AdminCommand {
             Self::Resync { .. } => "RESYNC",
             Self::Instances(_) => "INSTANCES",
             Self::Meet(_) => "MEET",
-            Self::Disconnect | Self::Recall { .. } => "DISCONNECT",
+            Self::Disconnect | Self::Drain | Self::Recall { .. } => "DISCONNECT",
             Self::Rw(_) => "RW",
             Self::Quorum(_) => "QUORUM",
             Self::Import(_) => "IMPORT",
@@ -49,6 +49,7 @@ impl AdminCommand {
         out.arg("TANDEM").arg(self.name());
         match self {
             Self::Status | Self::Disconnect => &mut out,
+            Self::Drain => out.arg("KEEPRW"),
             Self::Recall { age_ms } => out.arg("AGE").arg(age_ms.start()).arg(age_ms.end()),
             Self::FullStatus => out.arg("FULL"),
             Self::HandOver(command) => match command {

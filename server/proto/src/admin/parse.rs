@@ -46,7 +46,7 @@ pub enum ParseError {
     PeersUsage,
     #[error("ERR use TANDEM REMOVE server-id [FORCE]")]
     RemoveUsage,
-    #[error("ERR use TANDEM DISCONNECT [AGE min-ms max-ms]")]
+    #[error("ERR use TANDEM DISCONNECT [KEEPRW | AGE min-ms max-ms]")]
     DisconnectUsage,
     #[error(
         "ERR use TANDEM RW SET|RELEASE revision instance-id host port, or TANDEM RW OPEN revision"
@@ -143,6 +143,7 @@ impl AdminCommand {
             (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id).into()).collect()),
             (b"meet", _) => Self::Meet(address_pairs(args)?),
             (b"disconnect", []) => Self::Disconnect,
+            (b"disconnect", [option]) if is(option, "keeprw") => Self::Drain,
             (b"disconnect", [option, min, max]) if is(option, "age") => {
                 let min = integer(min).ok_or(ParseError::DisconnectUsage)?;
                 let max = integer(max).ok_or(ParseError::DisconnectUsage)?;

@@ -85,6 +85,7 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("INSTANCES 0a 0b", Instances(vec!["0a".into(), "0b".into()])),
         ("MEET a 1", AdminCommand::Meet(vec![Address { host: "a".into(), port: 1 }])),
         ("DISCONNECT", Disconnect),
+        ("DISCONNECT KEEPRW", AdminCommand::Drain),
         ("DISCONNECT AGE 1 2", AdminCommand::Recall { age_ms: 1..=2 }),
         ("RW SET 4 00ff a 6380", Rw(RwCommand::Set(route()))),
         ("RW RELEASE 4 00ff a 6380", Rw(RwCommand::Release(route()))),

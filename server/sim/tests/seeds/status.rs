@@ -63,6 +63,7 @@ impl World {
             } else {
                 now.since(front.writer_seen_ms).max(1)
             }),
+            drained_ms: None,
             siblings: identity.siblings.iter().cloned().collect(),
             hub: self.is_hub(at),
             memory_bytes: 0,

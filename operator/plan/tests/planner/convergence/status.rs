@@ -78,6 +78,7 @@ impl World {
             memory_bytes: 0,
             disk_bytes: 0,
             clients_gone_ms: self.lingers.then(|| self.clients_gone_ms(name)),
+            drained_ms: None,
             siblings: Vec::new(),
             hub: false,
             cluster: None,

@@ -165,6 +165,7 @@ struct InstanceFixture {
     directory: Option<InstanceId>,
     /// Milliseconds since the last client that wrote was disconnected.
     clients_gone: Option<u64>,
+    drained: Option<u64>,
     unsynced: u64,
     members: Vec<ServerId>,
     siblings: Vec<InstanceId>,
@@ -215,6 +216,7 @@ impl Default for InstanceFixture {
             volume_full: false,
             directory: None,
             clients_gone: None,
+            drained: None,
             unsynced: 0,
             members: vec![ServerId(1), ServerId(2)],
             siblings: Vec::new(),
@@ -507,6 +509,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         memory_bytes: 0,
         disk_bytes: 0,
         clients_gone_ms: fixture.clients_gone,
+        drained_ms: fixture.drained,
         siblings: fixture.siblings,
         neighbours: fixture.neighbours,
         hub: name.group() == "hub",

@@ -240,7 +240,7 @@ fn the_service_of_a_slot_is_drained_even_if_rw_cannot_move() {
             "attempts: {{'hand over -rw: dm-b-0': {{age_ms: 900, failures: 1, error: behind}}}}
 since_slot_routed_ms: {{dm-a-0: {left_ms}}}"
         );
-        let primary = format!("{HOLDS}{LEAVING}, clients_gone: {gone_ms}");
+        let primary = format!("{HOLDS}{LEAVING}, clients_gone: 0, drained: {gone_ms}");
         steps(&world(&head, [&primary, FORWARDS, FORWARDS, FORWARDS]))
     };
     assert_eq!(steps_after(900, 0), [""; 0]);

@@ -71,7 +71,12 @@ impl Worker {
                         self.close(index);
                     }
                 }
-                Message::Disconnect => self.dismiss(|it| it.writer.has_written && !it.route.is_rw),
+                Message::Disconnect => {
+                    for (_, connection) in &mut self.connections {
+                        connection.leaving |= connection.session.writer.has_written;
+                    }
+                }
+                Message::Drain => self.dismiss(|it| it.writer.has_written && !it.route.is_rw),
                 Message::Recall(age_ms) => self.dismiss(|it| is_recalled(it, &age_ms)),
                 Message::Echo(count) => {
                     count.fetch_add(1, Ordering::Release);
