@@ -123,8 +123,6 @@ fn clients_of_a_slot_return_with_its_service_and_are_never_refused() {
     with_pair("clients return", |_, _, pair| {
         let old = pair.master("a").unwrap();
         let service = pair.service("a").unwrap();
-        // A replica that lacks the very first write counts as empty, and the switchover would be refused.
-        service.ask::<()>(&["SET", "n", "0"]).unwrap();
         let mut settled = pair.service("b").unwrap().connect().unwrap();
         wait_until("a client from before the switchover", HEAL_LIMIT, || {
             let line: String = redis::cmd("CLIENT").arg("INFO").query(&mut settled)?;

@@ -18,7 +18,7 @@ use super::specification::Fleet;
 use super::spreading;
 use super::state::{GroupState, StepDown, StepDownAction};
 use crate::detection::Cause;
-use crate::election::Candidate;
+use crate::election::{Candidate, records_from};
 use crate::events::{Event, Reason};
 use crate::group::{Blocked, Clock, NO_ELECTION, Switchover, switch_over};
 use crate::observed::Observed;
@@ -32,6 +32,9 @@ use crate::suffix::SUFFIX_RW;
 
 /// Age up to which a claim counts as the answer to a switchover request that names no instance.
 const ANSWERED_MS: u64 = 10_000;
+
+/// Reason for the wait that [`awaits_first_write`] asks for.
+const FIRST_WRITE: &str = "its replica has not reported the first write yet";
 
 /// Outcomes of the user requests of one plan.
 #[derive(Debug, Default)]
@@ -214,12 +217,18 @@ fn plan_requested_switchover(
     switchover
         .refused
         .retain(|refused| to.is_none_or(|to| *to == refused.instance));
-    let decision = switch_over(state.group(), claim, switchover, observed, clock)?;
-    let awaited = client_drain(fleet, groups, index, observed).wait_reason();
-    let (next, answer) = if let Some(why) = awaited.filter(|_| !is_forced) {
+    let is_early = awaits_first_write(state, &switchover, observed, clock);
+    let decision = switch_over(state.group(), claim, switchover, observed, clock);
+    let awaited = match &decision {
+        _ if is_forced => None,
+        Ok(_) => client_drain(fleet, groups, index, observed).wait_reason(),
+        Err(_) => is_early.then_some(FIRST_WRITE),
+    };
+    let (next, answer) = if let Some(why) = awaited {
         let what = format!("the requested switchover of {}", claim.instance);
         (StepDownAction::Wait(Waiting::new(what, why)), None)
     } else {
+        let decision = decision?;
         let new = decision.failover.as_ref();
         let new = new.map_or_else(String::new, |start| start.new.to_string());
         let answer = format!("switching over from {} to {new}", claim.instance);
@@ -230,6 +239,25 @@ fn plan_requested_switchover(
         step_down: Some((index, StepDown { cause, next })),
         answer,
     })
+}
+
+/// Whether a candidate is empty only because the first write of its group is on its way.
+///
+/// An empty instance is never promoted, but instances are not probed at the same moment, so a healthy replica can look
+/// empty. The wait is short: a replica that stores nothing soon counts as stalled, and is then no candidate.
+fn awaits_first_write(
+    state: &GroupState<'_>,
+    switchover: &Switchover,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> bool {
+    let has_records = |name: &InstanceName| {
+        let status = observed.fresh_status(name, clock.timing);
+        status.is_some_and(|it| records_from(it, state.spec.server_id) > 0)
+    };
+    let primary = state.decision.state.serving();
+    let mut connected = state.decision.followers.iter().chain(primary);
+    connected.any(has_records) && !switchover.candidates.iter().all(has_records)
 }
 
 fn no_such_slot(groups: &[GroupState<'_>], wanted: &GroupName) -> String {
@@ -384,6 +412,7 @@ fn plan_step_down(
         StepDownAction::Wait(Waiting::new(what, why))
     } else {
         let wanted = candidates(groups, index, cause.clone(), false, observed, clock);
+        let is_early = awaits_first_write(state, &wanted, observed, clock);
         match switch_over(state.group(), claim, wanted, observed, clock) {
             Ok(decision) => match client_drain(fleet, groups, index, observed).wait_reason() {
                 Some(why) => StepDownAction::Wait(Waiting::new(what, why)),
@@ -407,6 +436,7 @@ fn plan_step_down(
                     .any(is_sound)
                     .then_some(StepDownAction::MoveClients)?
             }
+            Err(_) if is_early => StepDownAction::Wait(Waiting::new(what, FIRST_WRITE)),
             Err(why) => {
                 let blocked = Blocked::new("NoSwitchoverCandidate", why.clone());
                 StepDownAction::Blocked(Waiting::new(what, why), blocked)

@@ -4,7 +4,7 @@ use tandem_plan::events::Reason;
 
 use super::fixture::plan_of;
 use super::inspect::{claimant, reason, steps, target};
-use super::pair::{FIRST_CLAIMS, pair, world};
+use super::pair::{FIRST_CLAIMS, HEALTHY_PAIR, pair, world};
 use super::voters::voters;
 
 const LEAVING: &str = ", placement: {leaving: node n1 is cordoned}";
@@ -24,6 +24,21 @@ fn a_switchover_waits_a_while_for_a_master_that_answers_late() {
     for (silent_ms, promoted) in [(2000, None), (10_000, Some("dm-a-1"))] {
         let late = format!(", age: {silent_ms}, missed: 9");
         let plan = world(ROUTED, [LEAVING, "", &late, ""]);
+        assert_eq!(claimant(&plan), promoted, "{plan}");
+    }
+}
+
+#[test]
+fn a_requested_switchover_waits_until_a_streaming_replica_has_the_first_write() {
+    let head = format!("{HEALTHY_PAIR}requests: [{{kind: switchover, text: a}}]");
+    let written = ", holds: {1: 1}";
+    for (replica, is_done, promoted) in [
+        ("", None, None),
+        (", link: connecting", Some(false), None),
+        (written, Some(true), Some("dm-a-1")),
+    ] {
+        let plan = plan_of(&pair(&head, [written, replica, written, written]));
+        assert_eq!(plan.replies.first().map(|it| it.done), is_done, "{plan}");
         assert_eq!(claimant(&plan), promoted, "{plan}");
     }
 }
