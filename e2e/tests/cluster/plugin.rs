@@ -47,7 +47,7 @@ fn it_shows_the_pair(stage: &Stage, pair: &Pair) {
         "{json}"
     );
     let explained = stage.kubectl_tandem_says(&["explain", NAME]).unwrap();
-    assert!(explained.contains("slot a"), "{explained}");
+    assert!(explained.contains("SLOT a"), "{explained}");
     stage.says(explained);
 }
 
@@ -61,13 +61,12 @@ fn it_hands_over(stage: &Stage, pair: &Pair) {
             Ok(())
         };
         survive(pair, verb, &before, ask, || Ok(())).unwrap();
-        assert_eq!(pair.master(&before.slot).unwrap().name, to);
+        let now = pair.master(&before.slot).unwrap();
+        assert_eq!(now.name, to);
+        let explained = stage.kubectl_tandem_says(&["explain", NAME]).unwrap();
+        let headline = format!("epoch {}. Cause:", now.epoch);
+        assert!(explained.contains(&headline), "{explained}");
     }
-    let explained = stage.kubectl_tandem_says(&["explain", NAME]).unwrap();
-    assert!(
-        explained.contains("took over") || explained.contains("failover"),
-        "{explained}"
-    );
 }
 
 fn it_resyncs(stage: &Stage, pair: &Pair) {
