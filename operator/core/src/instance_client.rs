@@ -362,6 +362,16 @@ impl InstanceClient {
 
     /// Sends `CONFIG SET`, which applies all of `settings` or none.
     pub async fn configure(&mut self, settings: &BTreeMap<String, String>) -> Result<(), Error> {
+        let outcome = self.set_all(settings).await;
+        if let Err(Error::Command { source, .. }) = &outcome
+            && let Some(settings) = earlier::settings_after(&source.to_string(), settings)
+        {
+            return self.set_all(&settings).await;
+        }
+        outcome
+    }
+
+    async fn set_all(&mut self, settings: &BTreeMap<String, String>) -> Result<(), Error> {
         let pairs = settings.iter().flat_map(|(key, value)| [&**key, &**value]);
         let words: Vec<&str> = ["CONFIG", "SET"].into_iter().chain(pairs).collect();
         self.call("CONFIG SET", &words).await.map(drop)
