@@ -290,6 +290,7 @@ impl Instances {
             rw: None,
             contacts: Box::default(),
             conflicts: None,
+            expects_late_writes: None,
             can_vote: true,
             neighbours: None,
             can_elect: false,

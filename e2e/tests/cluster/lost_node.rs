@@ -9,7 +9,7 @@ use tandem_api::{FleetStatus, SingleMaster};
 use tandem_e2e::cluster::clients::pace;
 use tandem_e2e::cluster::deployed::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::single::Single;
-use tandem_e2e::cluster::{Operator, Stage, pod_address, wait_until};
+use tandem_e2e::cluster::{Operator, Pair, Stage, pod_address, wait_until};
 use tandem_e2e::history::tag_of;
 use tandem_e2e::story::{Instance, Writers};
 
@@ -132,7 +132,11 @@ fn a_pair_replaces_a_lost_primary_and_merges_its_last_write_when_the_node_return
             let node = lost.node.as_ref().unwrap();
             let claim = lost.volume.as_ref().unwrap();
             let tunnel = stage.tunnel(&lost.name).unwrap();
+            let lost_id = tunnel.status().unwrap().instance_id;
+            tunnel.ask::<()>(&["INCRBY", "visits", "100"]).unwrap();
+            wait_for_visits(pair, 100);
             stage.isolate_node(node).unwrap();
+            tunnel.ask::<()>(&["INCR", "visits"]).unwrap();
             tunnel.ask::<()>(&["SET", "last", "write"]).unwrap();
             stage.kill_node(node).unwrap();
             delete_node(stage, node);
@@ -144,6 +148,14 @@ fn a_pair_replaces_a_lost_primary_and_merges_its_last_write_when_the_node_return
             pair.wait_until_ready().unwrap();
             let read = |instance: Instance| instance.ask::<Option<String>>(&["GET", "last"]);
             assert_eq!(read(pair.instance(&lost.name).unwrap()).unwrap(), None);
+            let primary = pair.master(&lost.slot).unwrap();
+            let primary = pair.instance(&primary.name).unwrap();
+            wait_until("the old volume is forgotten", HEAL_LIMIT, || {
+                ensure!(!primary.status()?.siblings.contains(&lost_id));
+                Ok(())
+            })
+            .unwrap();
+            primary.ask::<()>(&["SET", "visits", "0"]).unwrap();
 
             stage.start_node(node).unwrap();
             let merged = pair.wait_until("a merged volume", HEAL_LIMIT, |status| {
@@ -154,12 +166,28 @@ fn a_pair_replaces_a_lost_primary_and_merges_its_last_write_when_the_node_return
                 ensure!(stage.get::<Pod>("dm-salvage").is_err(), "the pod is left");
                 for instance in pair.instances()? {
                     ensure!(read(instance)?.is_some(), "{instance} lacks it");
+                    let status = instance.status()?;
+                    ensure!(status.expects_late_writes == Some(false));
+                    ensure!(!status.siblings.contains(&lost_id));
                 }
                 Ok(())
             })
             .unwrap();
+            wait_for_visits(pair, 1);
         });
     });
+}
+
+/// Waits until the counter `visits` has this value on all instances.
+fn wait_for_visits(pair: &Pair, expected: u64) {
+    wait_until("the counter is everywhere", HEAL_LIMIT, || {
+        for instance in pair.instances()? {
+            let found: Option<u64> = instance.ask(&["GET", "visits"])?;
+            ensure!(found == Some(expected), "{instance} has {found:?}");
+        }
+        Ok(())
+    })
+    .unwrap();
 }
 
 /// Creates a pod that requests all CPU of a node but 300m.

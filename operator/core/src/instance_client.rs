@@ -346,6 +346,11 @@ impl InstanceClient {
         self.run(AdminCommand::Meet(addresses)).await
     }
 
+    /// Sends [`AdminCommand::LateWrites`].
+    pub async fn expect_late_writes(&mut self, is_on: bool) -> Result<(), Error> {
+        self.run(AdminCommand::LateWrites(is_on)).await
+    }
+
     /// Sends [`AdminCommand::Instances`].
     pub async fn instances(&mut self, ids: &[InstanceId]) -> Result<(), Error> {
         self.run(AdminCommand::Instances(ids.to_vec())).await

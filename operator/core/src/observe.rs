@@ -33,6 +33,7 @@ pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Obser
         attempts: tracker.attempts(),
         requests: runtime.requests(),
         retained: runtime.retained(),
+        unmerged: runtime.unmerged(),
         since_routed_ms: runtime.since_routed_ms(),
         since_slot_routed_ms: runtime.since_slot_routed_ms(),
         obstacles: runtime.obstacles(),

@@ -205,6 +205,11 @@ pub trait Runtime: Send + Sync + 'static {
         BTreeMap::new()
     }
 
+    /// Returns the [unmerged volumes](tandem_plan::Observed::unmerged).
+    fn unmerged(&self) -> Vec<(InstanceName, u64)> {
+        Vec::new()
+    }
+
     /// Returns problems with objects other than the instances.
     fn obstacles(&self) -> Vec<Obstacle> {
         Vec::new()

@@ -69,6 +69,10 @@ pub const ZONE: &str = "topology.kubernetes.io/zone";
 pub const RETIRED: &str = "tandem.dev/retired";
 /// Annotation of a retired claim that may have writes that no instance has: the node that was lost.
 pub const UNMERGED: &str = "tandem.dev/unmerged";
+/// Annotation of such a claim: when it was replaced, in Unix milliseconds.
+pub const REPLACED_AT: &str = "tandem.dev/replaced-at-ms";
+/// Annotation of such a claim. With `true`, the user accepts a merge that is not exact.
+pub const FORCE_MERGE: &str = "tandem.dev/force-merge";
 /// Annotation of a volume claim: when it took part in a move that may not have helped, in Unix milliseconds.
 pub const MOVED_AT: &str = "tandem.dev/moved-at-ms";
 /// Label of a pod with its own name. A Service can thus switch to exactly one pod in a single write.

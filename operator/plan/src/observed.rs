@@ -33,6 +33,8 @@ pub struct Observed {
     pub requests: Vec<Request>,
     /// Identities recorded on existing volumes, whether or not their instances run.
     pub retained: BTreeMap<InstanceName, VolumeIdentity>,
+    /// For each replaced volume that may have unmerged writes: its instance, and the milliseconds since it was replaced.
+    pub unmerged: Vec<(InstanceName, u64)>,
     /// Milliseconds since a Service for writes last routed to each instance; 0 if one still does. An entry lasts while
     /// nodes may still send clients there. Empty if the runtime switches Services instantly.
     pub since_routed_ms: BTreeMap<InstanceName, u64>,

@@ -4,15 +4,24 @@
 //! former primary. That server is not an instance of the resource: it is never promoted, and no plan waits for it.
 
 use tandem_proto::Address;
+use tandem_proto::shards::Assignment;
 use tandem_proto::status::{InstanceStatus, LinkKind};
 
 use crate::group::has_merged;
+
+const DAY_MS: u64 = 86_400_000;
+/// Time after the replacement of a volume in which a salvage begins without the user's consent.
+pub const BEGINS_WITHIN_MS: u64 = 7 * DAY_MS;
+/// Time for which a group keeps the watermarks that late increments need. The extra day lets the last salvage end.
+pub const EXPECTED_FOR_MS: u64 = BEGINS_WITHIN_MS + DAY_MS;
 
 /// The state of a salvage.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Progress {
     /// The volume has no data of this group. Following the primary would overwrite it.
     Foreign,
+    /// This partition of the volume has moved since. Following the primary would delete its late writes.
+    Moved(u32),
     /// Its server has to be pointed at the primary.
     Unlinked,
     /// The primary is fetching its records.
@@ -32,6 +41,29 @@ pub struct Recipients {
     pub primary: InstanceStatus,
     /// Status of each replica, if it answers.
     pub replicas: Vec<Option<InstanceStatus>>,
+}
+
+/// Compares the shard map on the old volume with the current one. Returns the state of the salvage if a move keeps its
+/// server from following the primary.
+///
+/// A partition that has come back counts too, because the other shard has closed its origins. One that was arriving may
+/// have been served already, because the map is updated after the switch.
+pub fn blocked_by_move(old: &Assignment, current: &Assignment) -> Option<Progress> {
+    let own = old.shard;
+    let mut blocked = None;
+    for ((number, before), now) in old.map.numbered().zip(&current.map.partitions) {
+        if !before.involves(own) {
+            continue;
+        }
+        let arrivals = u32::from(before.shard != own);
+        if now.moves.saturating_sub(before.moves) > arrivals {
+            return Some(Progress::Moved(number));
+        }
+        if now.shard == own && now.to.is_some() {
+            blocked = Some(Progress::Waiting("one of its partitions is moving"));
+        }
+    }
+    blocked
 }
 
 /// Compares the status of the server on the old volume with later ones of its group.

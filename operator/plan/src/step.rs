@@ -95,6 +95,8 @@ pub enum Step {
         server_ids: Vec<ServerId>,
         /// Ids of all instances of its own group, if it still lists others that are gone for good. Empty otherwise.
         instances: Vec<InstanceId>,
+        /// Whether it has to expect late writes from a volume that is not listed, if that has changed.
+        late_writes: Option<bool>,
     },
     /// Asks for a full resync of a link.
     FullResync {
@@ -510,9 +512,13 @@ impl fmt::Display for Step {
                 instance,
                 server_ids,
                 instances,
+                late_writes,
             } => {
                 let ids: Vec<String> = server_ids.iter().map(ServerId::to_string).collect();
                 write!(f, "members {instance}: {}", ids.join(" "))?;
+                if let Some(is_on) = late_writes {
+                    write!(f, ", late writes {}", if *is_on { "on" } else { "off" })?;
+                }
                 if !instances.is_empty() {
                     write!(f, ", instances {}", instances.join(" "))?;
                 }

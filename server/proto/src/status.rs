@@ -105,6 +105,9 @@ pub struct InstanceStatus {
     /// records might need.
     #[serde(default)]
     pub siblings: Vec<InstanceId>,
+    /// The setting of `TANDEM LATEWRITES`. Absent in older releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expects_late_writes: Option<bool>,
     /// Stored addresses of the other instances of its group and of its peers' groups. Absent in older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub neighbours: Option<BTreeMap<InstanceId, Address>>,

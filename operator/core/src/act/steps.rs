@@ -125,13 +125,11 @@ impl<R: Runtime> StepTask<R> {
             Step::Members {
                 server_ids,
                 instances,
+                late_writes,
                 ..
             } => {
-                let mut client = self.own().await?;
-                client.members(server_ids).await?;
-                if !instances.is_empty() {
-                    client.instances(instances).await?;
-                }
+                self.set_members(server_ids, instances, *late_writes)
+                    .await?
             }
             Step::FullResync { source, mode, .. } => {
                 let source = self.address(source)?;
@@ -287,6 +285,24 @@ impl<R: Runtime> StepTask<R> {
         let known = others.iter().filter_map(|name| self.address(name).ok());
         let addresses: Vec<Address> = known.collect();
         Ok(self.own().await?.meet(addresses).await?)
+    }
+
+    async fn set_members(
+        &self,
+        server_ids: &[ServerId],
+        instances: &[InstanceId],
+        late_writes: Option<bool>,
+    ) -> Result<(), StepError> {
+        let mut client = self.own().await?;
+        // This comes first, because a primary closes the origins of a volume as soon as that is no longer listed.
+        if let Some(is_on) = late_writes {
+            client.expect_late_writes(is_on).await?;
+        }
+        client.members(server_ids).await?;
+        if !instances.is_empty() {
+            client.instances(instances).await?;
+        }
+        Ok(())
     }
 
     async fn set_peers(&self, peers: &[Peer]) -> Result<(), StepError> {

@@ -105,6 +105,22 @@ pub(crate) fn is_move_paused(volumes: &Volumes, instance: &InstanceName, now_ms:
     latest_ms < pause_ms
 }
 
+/// Returns the time since an unmerged claim was replaced.
+pub(crate) fn unmerged_ms(volume: &PersistentVolumeClaim, now_ms: u64) -> Option<u64> {
+    annotation(volume, names::UNMERGED)?;
+    let at_ms: u64 = annotation(volume, names::REPLACED_AT)?.parse().ok()?;
+    Some(now_ms.saturating_sub(at_ms))
+}
+
+/// Returns the instance of each unmerged claim, with the time since the claim was replaced.
+pub(crate) fn unmerged(volumes: &Volumes, now_ms: u64) -> Vec<(InstanceName, u64)> {
+    let with_age = |(name, volume): (&String, &Arc<PersistentVolumeClaim>)| {
+        let age_ms = unmerged_ms(volume, now_ms)?;
+        Some((names::instance_of_volume(name)?, age_ms))
+    };
+    volumes.iter().filter_map(with_age).collect()
+}
+
 /// Names the volume of each member in a status, and lists the other volumes as unused.
 pub(crate) fn report(mut volumes: Volumes, status: &mut FleetStatus) {
     for member in &mut status.members {

@@ -461,6 +461,10 @@ impl Runtime for KubernetesRuntime {
         volumes::retained(&self.own(&self.desired()).volumes())
     }
 
+    fn unmerged(&self) -> Vec<(InstanceName, u64)> {
+        volumes::unmerged(&self.own(&self.desired()).all_volumes(), unix_ms())
+    }
+
     fn configured(&self, instance: &InstanceName, settings: &BTreeMap<String, String>) {
         self.runs.configured(instance, settings);
     }

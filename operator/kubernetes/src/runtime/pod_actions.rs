@@ -219,6 +219,7 @@ impl PodActions<'_> {
             let mut marks = json!({RETIRED: format!("left {from}")});
             if let Place::LostWithWrites(node) = from {
                 marks[names::UNMERGED] = json!(node);
+                marks[names::REPLACED_AT] = json!(unix_ms().to_string());
             }
             self.annotate(&claim, marks).await?;
         }

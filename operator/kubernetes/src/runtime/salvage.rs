@@ -19,11 +19,12 @@ use tandem_api::{InstanceName, labels};
 use tandem_operator_core::error::{BoxError, chain};
 use tandem_operator_core::instance_client::InstanceClient;
 use tandem_operator_core::runtime::Runtime as _;
+use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::view::Announcer;
 use tandem_plan::events::{Event, Reason};
 use tandem_plan::fleet::{GroupKind, GroupSpec};
 use tandem_plan::outcome::DesiredInstance;
-use tandem_plan::salvage::{Progress, Recipients, progress};
+use tandem_plan::salvage::{BEGINS_WITHIN_MS, Progress, Recipients, blocked_by_move, progress};
 use tandem_plan::{Address, Claim};
 use tandem_proto::status::InstanceStatus;
 use tokio::time::{sleep, timeout};
@@ -34,8 +35,8 @@ use super::nodes::read_pin;
 use super::pod_actions::mount;
 use crate::desired::Desired;
 use crate::error::Error;
-use crate::names::{self, PORT_REDIS, UNMERGED};
-use crate::observe::volumes::annotation;
+use crate::names::{self, FORCE_MERGE, PORT_REDIS, UNMERGED};
+use crate::observe::volumes::{annotation, unmerged_ms};
 use crate::write::failures::{Part, Target};
 use crate::{objects, ownership};
 
@@ -73,6 +74,8 @@ struct VolumeNotes {
     is_pinned: Option<bool>,
     failed_at: Option<Instant>,
     backoff: Duration,
+    /// Whether only a forced merge is possible.
+    is_refused: bool,
 }
 
 /// An unmerged volume that can be mounted, with the group that can take its writes.
@@ -159,6 +162,9 @@ impl Salvager {
         let group = desired.valid.group_of(&instance)?;
         let claim = Claims { world, desired }.cached().remove(&group.name)?;
         let notes = self.volumes.entry(volume.name_any()).or_default();
+        if notes.is_refused && is_forced(&volume) {
+            *notes = VolumeNotes::default();
+        }
         if desired.valid.maintenance.hibernate
             || group.kind == GroupKind::Removed
             || claim.electorate.is_some()
@@ -194,6 +200,12 @@ impl Salvager {
     }
 
     async fn begin(&mut self, desired: &Desired, salvage: &Salvage<'_>) {
+        let age_ms = unmerged_ms(&salvage.volume, unix_ms());
+        if age_ms.is_none_or(|it| it >= BEGINS_WITHIN_MS) && !is_forced(&salvage.volume) {
+            let why = "it was replaced over a week ago, so a merge can undo resets of counters";
+            self.refuse(salvage, why);
+            return;
+        }
         let volume = salvage.volume.name_any();
         tracing::info!(resource = %desired.key, volume, "starting a pod to merge the last writes of a volume");
         self.active_at = Instant::now();
@@ -218,6 +230,12 @@ impl Salvager {
             Ok(Progress::Merged) => return self.finish(desired, salvage).await,
             Ok(Progress::Sending) => {
                 self.active_at = Instant::now();
+                return Ok(());
+            }
+            Ok(Progress::Moved(partition)) => {
+                let why =
+                    format!("a merge would drop those to moved partitions, such as {partition}");
+                self.refuse(salvage, &why);
                 return Ok(());
             }
             Ok(Progress::Foreign) => "it is empty, or has the data of another resource",
@@ -249,6 +267,16 @@ impl Salvager {
         };
         let found = progress(&old, &group);
         if found == Progress::Unlinked {
+            if desired.valid.is_shard() && !is_forced(&salvage.volume) {
+                let before = client.shard_status().await?.assignment;
+                let mut primary = self.connect(&group.address).await?;
+                let Some(current) = primary.shard_status().await?.assignment else {
+                    return Ok(Progress::Waiting("the master has no shard map"));
+                };
+                if let Some(blocked) = before.and_then(|it| blocked_by_move(&it, &current)) {
+                    return Ok(blocked);
+                }
+            }
             client.follow(group.primary.epoch, &group.address).await?;
         }
         Ok(found)
@@ -300,6 +328,21 @@ impl Salvager {
         Ok(())
     }
 
+    /// Leaves a volume as it is, and asks the user for a decision once a day.
+    fn refuse(&mut self, salvage: &Salvage<'_>, why: &str) {
+        let name = salvage.volume.name_any();
+        let notes = self.volumes.entry(name.clone()).or_default();
+        notes.failed_at = Some(Instant::now());
+        notes.backoff = BACKOFF_MAX;
+        notes.is_refused = true;
+        let message = format!(
+            "the last writes of {name} are kept, but not merged: {why}. `kubectl annotate pvc {name} \
+             {FORCE_MERGE}=true` accepts that; `kubectl tandem delete-volume` gives them up"
+        );
+        self.announcer
+            .event(&Event::new(Reason::VolumeNotMerged, message));
+    }
+
     /// Ends an attempt. The next round deletes its pod.
     fn postpone(&mut self, salvage: &Salvage<'_>, why: &str) {
         let name = salvage.volume.name_any();
@@ -314,6 +357,11 @@ impl Salvager {
         self.announcer
             .event(&Event::new(Reason::VolumeNotMerged, message));
     }
+}
+
+/// Whether the user accepts a merge that is not exact.
+fn is_forced(volume: &PersistentVolumeClaim) -> bool {
+    annotation(volume, FORCE_MERGE) == Some("true")
 }
 
 fn pod_target(desired: &Desired) -> Target {

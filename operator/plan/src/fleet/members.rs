@@ -11,6 +11,7 @@ use super::specification::Fleet;
 use super::state::GroupState;
 use super::surplus::awaits_stopped;
 use crate::observed::Observed;
+use crate::salvage::EXPECTED_FOR_MS;
 use crate::step::Step;
 
 pub(super) fn plan_members(
@@ -56,15 +57,44 @@ pub(super) fn plan_members(
         let instances = complete
             .or_else(|| extended_ids(status, group, observed))
             .filter(|ids| needs_list(fleet, status, ids));
-        if listed != wanted || instances.is_some() {
+        let is_expected = expects_late_writes(fleet, group, observed, status.now_ms);
+        let late_writes = (status.expects_late_writes == Some(!is_expected)).then_some(is_expected);
+        if listed != wanted || instances.is_some() || late_writes.is_some() {
             steps.push(Step::Members {
                 instance: name.clone(),
                 server_ids: wanted,
                 instances: instances.unwrap_or_default(),
+                late_writes,
             });
         }
     }
     steps
+}
+
+/// Whether a volume that the group no longer lists may return with writes: one that was replaced with its node, or that
+/// of the last primary, if a scale-down has stopped it.
+///
+/// Listing such a volume would hold up expiry, moves of partitions and switches of a duplication. So the instances only
+/// keep the watermarks of counters for it. Replicas are told too, because they may be promoted.
+fn expects_late_writes(
+    fleet: &Fleet,
+    group: &GroupState<'_>,
+    observed: &Observed,
+    now_ms: u64,
+) -> bool {
+    let has_replaced = observed.unmerged.iter().any(|(name, age_ms)| {
+        let owner = fleet.group_of(name);
+        owner.is_some_and(|it| it.name == group.spec.name) && *age_ms < EXPECTED_FOR_MS
+    });
+    let is_stopped = |name: &InstanceName| {
+        observed.retained.contains_key(name) && !group.participants.contains(name)
+    };
+    let has_stopped = group.claim.is_some_and(|claim| {
+        claim.electorate.is_none()
+            && claim.from.as_ref().is_some_and(is_stopped)
+            && now_ms.saturating_sub(claim.at_ms) < EXPECTED_FOR_MS
+    });
+    has_replaced || has_stopped
 }
 
 /// Whether an instance has to be told that its group consists of `ids`.

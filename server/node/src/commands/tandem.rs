@@ -127,6 +127,7 @@ fn administer(
             reply.ok_or_error(links.resync(server_id));
         }
         (Ok(Command::Instances(ids)), Some(links)) => stored(links.set_siblings(&ids), reply),
+        (Ok(Command::LateWrites(is_on)), _) => stored(instance.expect_late_writes(is_on), reply),
         (Ok(Command::Meet(addresses)), _) => {
             server.instance.neighbours.meet(addresses);
             reply.ok();

@@ -104,6 +104,9 @@ pub struct Meta {
     /// Other instances of the local group.
     #[serde(default)]
     pub siblings: Vec<Sibling>,
+    /// Whether a removed instance may still return with writes of an earlier primary.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expects_late_writes: bool,
     /// Addresses of the instances of this group and of its peers' groups. Unlike a sibling, a neighbour is never waited for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub neighbours: Vec<Neighbour>,

@@ -384,6 +384,13 @@ impl Instance {
         })
     }
 
+    /// Sets whether a removed instance may still return with writes of an earlier primary.
+    pub(crate) fn expect_late_writes(&self, is_on: bool) -> io::Result<()> {
+        self.update(|meta| meta.expects_late_writes = is_on)?;
+        tracing::info!(is_on, "set whether late writes are expected");
+        Ok(())
+    }
+
     /// Adds or updates the address of another instance of the local group.
     pub fn record_sibling(&self, instance_id: &InstanceId, target: Target) -> io::Result<()> {
         let sibling = Sibling {
@@ -465,6 +472,7 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         peers: Vec::new(),
         members: Vec::new(),
         siblings: Vec::new(),
+        expects_late_writes: false,
         neighbours: Vec::new(),
         group_peers: Vec::new(),
         clock: None,

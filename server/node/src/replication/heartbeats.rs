@@ -144,6 +144,10 @@ fn write_heartbeat(
 /// the group with a lower epoch; and origins of groups that were removed here, unless they know of the removal. The
 /// server id alone is not sufficient, because another group with the same id may write under the current epoch. All
 /// records of a removed group came through this instance. So did those of the `former` masters of a partition.
+///
+/// While late writes are expected, the group's origins of lower epochs stay open. A late increment carries its origin's
+/// total, so without the watermark of a reset, the counter would regain all earlier increments too (rule 9). The writer
+/// is settled nevertheless, so that expiry does not wait for a volume that may never return.
 fn closable(
     commit: &Commit,
     meta: &Meta,
@@ -164,8 +168,10 @@ fn closable(
         let seen = frontier.zip(context);
         seen.is_some_and(|(frontier, seen)| !frontier.is_reached_by(&history.origins, seen))
     };
+    let is_superseded =
+        |origin: &Origin| origin.server_id == meta.server_id && origin.epoch < meta.writer_epoch;
     let is_ended = |origin: &Origin| {
-        (origin.server_id == meta.server_id && origin.epoch < meta.writer_epoch)
+        is_superseded(origin)
             || meta
                 .lives
                 .iter()
@@ -173,7 +179,8 @@ fn closable(
             || (former.contains(&origin.server_id) && !meta.groups().contains(&origin.server_id))
     };
     history.closable(own, |index, origin| {
-        is_ended(origin) || was_removed(index, origin)
+        let stays_open = meta.expects_late_writes && is_superseded(origin);
+        !stays_open && (is_ended(origin) || was_removed(index, origin))
     })
 }
 

@@ -102,6 +102,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
             .into_iter()
             .map(|sibling| sibling.instance_id)
             .collect(),
+        expects_late_writes: Some(meta.expects_late_writes),
         neighbours: Some(addresses_by_id(meta.neighbours)),
         hub: is_hub,
         memory_bytes: server.stats.memory_bytes.load(Ordering::Relaxed),

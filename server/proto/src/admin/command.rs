@@ -53,6 +53,8 @@ pub enum AdminCommand {
     Resync { server_id: Option<ServerId> },
     /// `INSTANCES [instance-id]...`: sets the instances of the group. All others count as removed.
     Instances(Vec<InstanceId>),
+    /// `LATEWRITES ON|OFF`: sets whether a removed instance may still return with writes of an earlier primary.
+    LateWrites(bool),
     /// `MEET [host port]...`: calls these addresses in the background, and remembers the instances of the data set that
     /// answer.
     Meet(Vec<Address>),

@@ -31,7 +31,7 @@ pub struct Context {
 pub enum ParseError {
     #[error(
         "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-         RESYNC, INSTANCES, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
+         RESYNC, INSTANCES, LATEWRITES, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
          BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER, CONFLICTS"
     )]
     Unknown,
@@ -141,6 +141,8 @@ impl AdminCommand {
                 server_id: args.first().map(|id| server_id(id)).transpose()?,
             },
             (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id).into()).collect()),
+            (b"latewrites", [word]) if is(word, "on") => Self::LateWrites(true),
+            (b"latewrites", [word]) if is(word, "off") => Self::LateWrites(false),
             (b"meet", _) => Self::Meet(address_pairs(args)?),
             (b"disconnect", []) => Self::Disconnect,
             (b"disconnect", [option]) if is(option, "keeprw") => Self::Drain,

@@ -83,6 +83,8 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("RESYNC", Resync { server_id: None }),
         ("RESYNC 2", Resync { server_id: Some(ServerId(2)) }),
         ("INSTANCES 0a 0b", Instances(vec!["0a".into(), "0b".into()])),
+        ("LATEWRITES ON", AdminCommand::LateWrites(true)),
+        ("LATEWRITES OFF", AdminCommand::LateWrites(false)),
         ("MEET a 1", AdminCommand::Meet(vec![Address { host: "a".into(), port: 1 }])),
         ("DISCONNECT", Disconnect),
         ("DISCONNECT KEEPRW", AdminCommand::Drain),
@@ -170,7 +172,7 @@ fn invalid_arguments_have_their_golden_replies() {
                 "DISCONNECT x",
             ],
             "unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-             RESYNC, INSTANCES, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
+             RESYNC, INSTANCES, LATEWRITES, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
              BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER, CONFLICTS",
         ),
         (

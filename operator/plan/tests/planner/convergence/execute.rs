@@ -139,7 +139,7 @@ impl World {
             Step::Members {
                 instance,
                 server_ids,
-                instances: _,
+                ..
             } => {
                 let target = self.instances.get_mut(instance).ok_or("unknown")?;
                 target.members.clone_from(server_ids);

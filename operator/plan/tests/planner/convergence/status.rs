@@ -85,6 +85,7 @@ impl World {
             rw: None,
             contacts: Box::default(),
             conflicts: None,
+            expects_late_writes: None,
             can_vote: true,
             neighbours: None,
             can_elect: true,

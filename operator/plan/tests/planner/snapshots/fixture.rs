@@ -313,6 +313,7 @@ fn plan_for<K: Kind, S>(
             .collect(),
         requests: fixture.requests,
         retained: fixture.retained,
+        unmerged: Vec::new(),
         since_routed_ms: fixture.since_routed_ms,
         since_slot_routed_ms: fixture.since_slot_routed_ms,
         obstacles: fixture.obstacles,
@@ -517,6 +518,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         conflicts: None,
         can_vote: true,
         can_elect: false,
+        expects_late_writes: None,
         quorum: fixture.votes.then(|| quorum(fixture.role, fixture.epoch)),
         archive: fixture.archive,
     }

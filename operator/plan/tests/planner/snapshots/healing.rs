@@ -1,7 +1,8 @@
 //! Lost and crowded nodes, damaged files, full volumes, and replicas that make no progress.
 
 use tandem_plan::Step;
-use tandem_plan::salvage::{Progress, Recipients, progress};
+use tandem_plan::salvage::{EXPECTED_FOR_MS, Progress, Recipients, blocked_by_move, progress};
+use tandem_proto::shards::{Assignment, Map, Partition};
 
 use super::fixture::{edited_plan_of, plan_of, single_plan_of};
 use super::inspect::{claimant, message, reason, steps};
@@ -273,6 +274,64 @@ instances:
             let found = progress(seen[2].last_status().unwrap(), &group);
             assert_eq!(found, expected, "{yaml}");
         });
+    }
+}
+
+#[test]
+fn a_salvage_keeps_the_writes_of_a_partition_that_has_moved() {
+    let assignment = |(shard, moves, to)| Assignment {
+        shard: 0,
+        map: Map {
+            partitions: vec![Partition::new(shard, moves, to)],
+            ..Map::default()
+        },
+    };
+    let has_left = Some(Progress::Moved(0));
+    let waits = Some(Progress::Waiting("one of its partitions is moving"));
+    for (before, now, expected) in [
+        ((0, 0, None), (0, 0, None), None),
+        ((0, 0, None), (0, 0, Some(1)), waits),
+        ((0, 0, None), (1, 1, None), has_left),
+        ((0, 0, None), (0, 2, None), has_left),
+        ((1, 0, Some(0)), (0, 1, None), None),
+        ((1, 0, Some(0)), (2, 2, None), has_left),
+        ((1, 0, None), (2, 2, None), None),
+    ] {
+        let found = blocked_by_move(&assignment(before), &assignment(now));
+        assert_eq!(found, expected, "{before:?}, {now:?}");
+    }
+}
+
+#[test]
+fn a_group_forgets_a_volume_but_expects_its_writes_for_a_while() {
+    let stopped = "retained: {sm-a-1: {serverId: 1, epoch: 1}}";
+    for (rest, age_ms, is_on, change) in [
+        ("", Some(0), Some(false), ", late writes on"),
+        ("", Some(EXPECTED_FOR_MS - 1), Some(true), ""),
+        ("", Some(EXPECTED_FOR_MS), Some(true), ", late writes off"),
+        ("", None, Some(true), ", late writes off"),
+        ("", Some(0), None, ""),
+        (stopped, None, Some(false), ", late writes on"),
+    ] {
+        let yaml = format!(
+            "
+spec: {{replicas: 0}}
+claims: {{a: {{epoch: 2, instance: sm-a-0, from: sm-a-1, age: 600000}}}}
+instances:
+  sm-a-0: {{role: primary, epoch: 2, running: 600000, members: [1], siblings: [lost]}}
+{rest}
+"
+        );
+        let plan = edited_plan_of(&yaml, |observed| {
+            for (name, seen) in &mut observed.instances {
+                seen.answer.as_mut().unwrap().status.expects_late_writes = is_on;
+                observed
+                    .unmerged
+                    .extend(age_ms.map(|ms| (name.clone(), ms)));
+            }
+        });
+        let step = format!("members sm-a-0: 1{change}, instances sm-a-0");
+        assert!(steps(&plan).contains(&step), "{step}: {plan}");
     }
 }
 
