@@ -22,7 +22,7 @@ use super::tracker::Tracker;
 use crate::instance_client::{Access, Error, Failure, InstanceClient};
 use crate::runtime::Runtime;
 
-/// Time after which a pending probe and its connection are abandoned.
+/// Time after which a pending probe and its connection are abandoned. A login before it gets the same time again.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Interval between probes while a primary may have crashed.
 const HURRIED_INTERVAL: Duration = Duration::from_millis(20);
@@ -91,6 +91,7 @@ pub async fn ask_once(
 
 struct InFlight {
     asked: Instant,
+    timeout: Duration,
     start_id: u64,
     pending: Pending,
 }
@@ -138,7 +139,7 @@ async fn probe<R: Runtime>(
             continue;
         };
         let is_open = in_flight.as_ref().is_some_and(|in_flight| {
-            in_flight.start_id == start_id && in_flight.asked.elapsed() < PROBE_TIMEOUT
+            in_flight.start_id == start_id && in_flight.asked.elapsed() < in_flight.timeout
         });
         if is_open {
             if is_tick {
@@ -153,6 +154,11 @@ async fn probe<R: Runtime>(
                 tracker.missed(&name, start_id);
             }
         }
+        let timeout = if client.is_some() {
+            PROBE_TIMEOUT
+        } else {
+            2 * PROBE_TIMEOUT
+        };
         let pending = Box::pin(ask(
             client.take(),
             address,
@@ -161,6 +167,7 @@ async fn probe<R: Runtime>(
         ));
         in_flight = Some(InFlight {
             asked: Instant::now(),
+            timeout,
             start_id,
             pending,
         });
