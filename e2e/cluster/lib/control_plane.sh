@@ -31,7 +31,7 @@ start_apiserver() {
 
 api_answers() { kube get --raw /readyz --request-timeout=2s; }
 
-wait_for_api() { wait_until "the API server is ready" apiserver 60 api_answers; }
+wait_for_api() { wait_until "the API server is ready" apiserver 180 api_answers; }
 
 # Only one of each runs: no election. Addresses of pods are the nodes' own business.
 start_controllers() {
