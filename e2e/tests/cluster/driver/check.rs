@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt as _;
 use tandem_api::FleetStatus;
 use tandem_e2e::cluster::deployed::HEAL_LIMIT;
-use tandem_e2e::cluster::wait_until;
+use tandem_e2e::cluster::{timeout_factor, wait_until};
 use tandem_e2e::driver::health::{self, Copies, PAUSE, REPORT_LIMIT};
 use tandem_e2e::story::Instance;
 use tandem_e2e::story::begin::timestamp;
@@ -159,7 +159,7 @@ pub(super) fn serves_new_clients(
     std::thread::scope(|scope| {
         let (working, ended) = channel::<()>();
         let visitor = scope.spawn(move || -> Result<()> {
-            while ended.recv_timeout(PAUSE) == Err(RecvTimeoutError::Timeout) {
+            while ended.recv_timeout(PAUSE * timeout_factor()) == Err(RecvTimeoutError::Timeout) {
                 visit().with_context(|| format!("a new client failed at {}", timestamp()))?;
             }
             Ok(())

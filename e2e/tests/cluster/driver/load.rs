@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Result;
-use tandem_e2e::cluster::wait_until;
+use tandem_e2e::cluster::{timeout_factor, wait_until};
 use tandem_e2e::driver::health::REPORT_LIMIT;
 use tandem_e2e::driver::modules;
 use tandem_e2e::story::ledger::Pace;
@@ -12,10 +12,13 @@ use tandem_e2e::story::{Ledger, Writers};
 
 use super::world::World;
 
-const PACE: Pace = Pace {
-    pause: Duration::from_millis(20),
-    timeout: Duration::from_secs(3),
-};
+/// Returns the pace of the writers. On a busy machine they write less, but are no more patient.
+fn pace() -> Pace {
+    Pace {
+        pause: Duration::from_millis(20) * timeout_factor(),
+        timeout: Duration::from_secs(3),
+    }
+}
 
 #[derive(Default)]
 pub(super) struct Load {
@@ -33,7 +36,7 @@ impl Load {
             for entrance in copies.entrances {
                 self.started_count += 1;
                 let name = format!("{}n{}-", copies.tag, self.started_count);
-                let writers = Writers::start(&name, &[entrance], 1, PACE);
+                let writers = Writers::start(&name, &[entrance], 1, pace());
                 self.writers.push((copies.tag.clone(), writers));
             }
         }
