@@ -129,7 +129,7 @@ impl<R: Runtime> StepTask<R> {
                 ..
             } => {
                 self.set_members(server_ids, instances, *late_writes)
-                    .await?
+                    .await?;
             }
             Step::FullResync { source, mode, .. } => {
                 let source = self.address(source)?;
