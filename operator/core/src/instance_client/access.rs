@@ -5,12 +5,14 @@ use std::io;
 use std::sync::Arc;
 
 use k8s_openapi::ByteString;
+use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{CertificateError, ClientConfig, RootCertStore};
 use tandem_client::tls::{InvalidIdentity, Usage, client_config, handshake, names, verify};
 use tandem_client::validity::Validity;
 use tandem_client::{Connection, Stream};
+use tandem_plan::Address;
 
 /// Key of the certificate in a Secret, as cert-manager writes it.
 pub const CERTIFICATE_KEY: &str = "tls.crt";
@@ -130,6 +132,27 @@ impl Identity {
     pub fn verify(&self, usage: Usage) -> Result<(), IdentityError> {
         verify(&self.chain, &self.roots, usage)
             .map_err(|error| IdentityError::Untrusted(describe(&error)))
+    }
+
+    /// Whether an instance presents an expired certificate. The caller sets the deadline.
+    ///
+    /// # Errors
+    /// Fails if the handshake fails for another reason.
+    pub async fn finds_expired(&self, address: &Address) -> io::Result<bool> {
+        // A resumed session would skip the check of the certificate.
+        let mut config = ClientConfig::clone(&self.config);
+        config.resumption = Resumption::disabled();
+        let stream = tandem_client::connect((address.host.as_str(), address.port)).await?;
+        let Err(error) = handshake(Arc::new(config), SERVER_NAME, stream).await else {
+            return Ok(false);
+        };
+        let cause: Option<&rustls::Error> = error.get_ref().and_then(|it| it.downcast_ref());
+        match cause {
+            Some(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
+                ..
+            })) => Ok(true),
+            _ => Err(error),
+        }
     }
 
     /// Whether the certificate is valid for a host.

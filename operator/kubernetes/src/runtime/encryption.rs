@@ -26,6 +26,8 @@ pub(crate) struct CertificateState {
     pub(crate) identity: Option<Identity>,
     /// A sentence on why the Secret cannot be used.
     pub(crate) problem: Option<String>,
+    /// The instances that still present an expired certificate after its renewal.
+    pub(crate) outdated: Vec<InstanceName>,
 }
 
 impl CertificateState {
@@ -64,6 +66,16 @@ impl CertificateState {
                 let message = format!(
                     "New connections fail. {}",
                     describe("expired", it.not_after)
+                );
+                (ObstacleKind::CertificateExpired, message)
+            }
+            (_, None) if !self.outdated.is_empty() => {
+                let names: Vec<String> =
+                    self.outdated.iter().map(InstanceName::to_string).collect();
+                let message = format!(
+                    "New connections to {} fail until the kubelet delivers the renewed certificate of Secret \
+                     `{secret}`. Restart nothing.",
+                    names.join(", ")
                 );
                 (ObstacleKind::CertificateExpired, message)
             }

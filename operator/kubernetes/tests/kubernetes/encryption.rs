@@ -1,13 +1,22 @@
 //! The operator reports the problems of a certificate, and turns TLS on in stages.
 
+use std::collections::BTreeMap;
+use std::net::TcpListener;
+use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use k8s_openapi::ByteString;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
+use rustls::crypto::ring::default_provider;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection};
 use serde_json::{Value, json};
 use tandem_api::labels;
 use tandem_kubernetes::decode::from_json;
 use tandem_kubernetes::tls_stage::TlsStage;
+use tandem_operator_core::instance_client::Identity;
+use tandem_plan::Address;
 
 use super::operating::{readiness, resource, with_operator};
 use super::secrets::value;
@@ -71,6 +80,9 @@ async fn a_certificate_is_reported_before_and_after_its_expiry() {
     );
     with_operator(&server, async |_| {
         wait_for(&server, "CertificateHealthy", Some("ExpiresSoon")).await;
+        server
+            .wait("a pod", |it| it.get("pods", "dm-a-0").is_some())
+            .await;
         server.change("secrets", "t", &secret(91, 90));
         wait_for(&server, "CertificateHealthy", Some("Expired")).await;
         let ready = readiness(&server, "doublemasters", "dm");
@@ -83,8 +95,38 @@ async fn a_certificate_is_reported_before_and_after_its_expiry() {
         // A short-lived certificate is not overdue yet when a third of its life is left.
         server.change("secrets", "t", &secret(2, 3));
         wait_for(&server, "CertificateHealthy", None).await;
+        let pod = server.get("pods", "dm-a-0").unwrap();
+        let version = &pod["metadata"]["annotations"]["tandem.dev/certificate-version"];
+        assert!(version.is_string(), "the late renewal was not hastened");
     })
     .await;
+}
+
+#[tokio::test]
+async fn a_handshake_finds_an_instance_with_an_expired_certificate() {
+    for (age_days, is_expired) in [(1, false), (91, true)] {
+        let data: BTreeMap<String, ByteString> = from_json(&secret(age_days, 90)["data"]).unwrap();
+        let certificate = CertificateDer::from_pem_slice(&data["tls.crt"].0).unwrap();
+        let key = PrivateKeyDer::from_pem_slice(&data["tls.key"].0).unwrap();
+        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_no_client_auth()
+            .with_single_cert(vec![certificate], key)
+            .unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = Address {
+            host: "127.0.0.1".into(),
+            port: listener.local_addr().unwrap().port(),
+        };
+        std::thread::spawn(move || {
+            let (mut stream, _) = listener.accept().unwrap();
+            let mut session = ServerConnection::new(Arc::new(config)).unwrap();
+            session.complete_io(&mut stream)
+        });
+        let identity = Identity::read(&data).unwrap();
+        assert_eq!(identity.finds_expired(&address).await.unwrap(), is_expired);
+    }
 }
 
 #[tokio::test]
