@@ -152,8 +152,10 @@ import_images() {
     done
 }
 
+# No story reads the statistics of containers, and collecting them is costly.
 start_kubelet() {
     start "kubelet-$1" nsenter --net="/run/netns/$1" -- kubelet --config="$ETC/$1/kubelet.yaml" \
+        --housekeeping-interval=2m \
         --kubeconfig="$PKI/$1.kubeconfig" --hostname-override="$1" --node-ip="$2" --root-dir="$DATA/$1/kubelet"
 }
 

@@ -225,8 +225,14 @@ pub fn install_definitions(stage: &Stage) -> Result<()> {
         let path = root().join(format!("crds/{plural}.yaml"));
         let text = std::fs::read_to_string(&path)
             .with_context(|| format!("failed to read `{}`", path.display()))?;
-        stage.apply(&text)?;
         let name = format!("{plural}.tandem.dev");
+        // Applying a definition costs the API server seconds, even if nothing changes.
+        let wanted: serde_json::Value = serde_saphyr::from_str(&text)?;
+        let wanted: CustomResourceDefinition = serde_json::from_value(wanted)?;
+        let installed = stage.cluster().run(definitions.get_opt(&name))?;
+        if installed.is_none_or(|it| it.spec.versions != wanted.spec.versions) {
+            stage.apply(&text)?;
+        }
         wait_until("the API serves the definition", READY_LIMIT, || {
             let found = stage.cluster().run(definitions.get(&name))?;
             let conditions = found.status.and_then(|status| status.conditions);

@@ -246,9 +246,24 @@ impl Stage {
             ..Namespace::default()
         };
         let api: Api<Namespace> = Api::all(self.cluster.client());
+        // An earlier stage of the same name may still be terminating.
+        let what = format!("the namespace `{}` is created", self.namespace);
+        wait_until(&what, REMOVE_LIMIT, || {
+            self.cluster
+                .run(api.create(&PostParams::default(), &namespace))?;
+            Ok(())
+        })
+    }
+
+    /// Deletes the namespace and kills its pods. Kubernetes removes the rest while the next story begins.
+    fn abandon_namespace(&self) -> Result<()> {
+        let namespaces: Api<Namespace> = Api::all(self.cluster.client());
         self.cluster
-            .run(api.create(&PostParams::default(), &namespace))
-            .with_context(|| format!("failed to create the namespace `{}`", self.namespace))?;
+            .run(namespaces.delete(&self.namespace, &DeleteParams::default()))?;
+        let pods = self.api::<Pod>();
+        let at_once = DeleteParams::default().grace_period(0);
+        self.cluster
+            .run(pods.delete_collection(&at_once, &ListParams::default()))?;
         Ok(())
     }
 
@@ -284,7 +299,7 @@ impl Drop for Stage {
         if self.is_removed() {
             return;
         }
-        if let Err(error) = self.remove_namespace() {
+        if let Err(error) = self.abandon_namespace() {
             self.says(format_args!("the namespace stays: {error:#}"));
         }
     }
