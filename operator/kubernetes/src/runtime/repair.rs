@@ -23,7 +23,7 @@ use crate::archive::Change;
 use crate::desired::Desired;
 use crate::error::Error;
 use crate::objects::children::{
-    Child, KINDS, awaits_restore, children, children_with, for_remotes, optional_names,
+    Child, KINDS, awaits_restore, children_with, for_remotes, optional_names,
 };
 use crate::ownership;
 use crate::write::failures::{Part, Target};
@@ -269,7 +269,8 @@ impl Task {
             Write::Create => {
                 let is_target =
                     |child: &Child| child.kind == target.kind && child.name() == target.name;
-                let Some(child) = children(desired)
+                let surplus = self.runtime.role_labels.surplus(self.runtime.own(desired));
+                let Some(child) = children_with(desired, &surplus)
                     .into_iter()
                     .chain(for_remotes(desired))
                     .find(is_target)
