@@ -32,6 +32,8 @@ pub struct Placement {
     pub volume_deleted: bool,
     /// Whether it is a successor whose volume has become that of its predecessor.
     pub is_handed_over: bool,
+    /// Whether its pod is labelled as a primary. The label follows the role with a delay.
+    pub has_primary_label: bool,
     /// Whether `spec.maintenance` stops it. The planner sets this.
     pub fenced: bool,
     /// A persistent problem that keeps it from running.

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
+use kube::ResourceExt as _;
 use tandem_api::instances::bytes;
+use tandem_api::labels;
 use tandem_plan::{Address, Placement};
 
 use super::diagnosis::{condition, diagnose, ended, has_ended, has_lost_readiness, memory_limit};
 use super::volumes::is_retired;
 use crate::cache::nodes::NodeView;
-use crate::names::{CONTAINER, PORT_REDIS, RESIZE_REFUSED, REVISION, REVISION_PARTS};
+use crate::names::{CONTAINER, PORT_REDIS, RESIZE_REFUSED, REVISION, REVISION_PARTS, ROLE_PRIMARY};
 
 /// State of the container of a pod.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -210,7 +212,9 @@ fn placement(
         .then(|| "volume".into())
         .or_else(|| desired.differs(pod));
     let pending = condition(pod, "PodResizePending").filter(|(is_true, _)| *is_true);
+    let role = pod.labels().get(labels::ROLE);
     Placement {
+        has_primary_label: role.is_some_and(|it| it == ROLE_PRIMARY),
         leaving,
         volume_deleted,
         terminating: pod.metadata.deletion_timestamp.is_some(),

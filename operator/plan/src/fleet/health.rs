@@ -10,6 +10,7 @@ use super::state::GroupState;
 use crate::diagnosis::why_silent;
 use crate::group::Elections;
 use crate::observed::Observed;
+use crate::step::Step;
 
 /// Returns the problems of all instances other than `except`.
 pub(super) fn health_problems(
@@ -84,7 +85,14 @@ fn instance_problem(
     if let Some(going) = seen.placement.leaving_reason() {
         return Some(format!("must leave its node: {going}"));
     }
-    if let Some(busy) = &seen.busy {
+    // A switchover begins by moving `-rw`. If those steps were a problem, it would cancel itself, and send the clients
+    // of the group's Service back.
+    if let Some(busy) = &seen.busy
+        && !matches!(
+            busy.step(),
+            Step::TakeRw { .. } | Step::ForwardRw { .. } | Step::ReleaseRw { .. }
+        )
+    {
         return Some(format!("is busy: {busy}"));
     }
     if seen.placement.ready == Some(false) {

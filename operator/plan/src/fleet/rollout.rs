@@ -107,9 +107,8 @@ pub(super) fn plan_rollout(
             instance: name.clone(),
         });
     } else if primary(index) != Some(name) {
-        if is_still_routed(fleet, name, observed) {
+        if let Some(why) = why_replica_stays(fleet, name, observed) {
             let what = format!("the replacement of {name} (changed: {what})");
-            let why = "a node may still route clients to it";
             rollout.waits_for.push(Waiting::new(what, why));
         } else {
             rollout.replace = Some(replace(name, what));
@@ -153,6 +152,23 @@ fn is_stuck(
     let has_primary = group.is_some_and(|group| group.decision.state.serving().is_some());
     seen.process != Process::Unknown
         || (has_primary && !is_out_of_reach(instance.name, observed, &fleet.timing))
+}
+
+/// Returns why a replica that has just been the primary cannot be replaced yet.
+///
+/// Until the label has moved, the disruption budget of the replicas would not notice that this one is away, and would
+/// release a second voter. If the label cannot be written, the wait ends when the runtime forgets the former route.
+fn why_replica_stays(
+    fleet: &Fleet,
+    name: &InstanceName,
+    observed: &Observed,
+) -> Option<&'static str> {
+    if is_still_routed(fleet, name, observed) {
+        return Some("a node may still route clients to it");
+    }
+    let has_label = observed.instances.get(name)?.placement.has_primary_label;
+    let was_routed = observed.since_routed_ms.contains_key(name);
+    (has_label && was_routed).then_some("its pod still has the label of a primary")
 }
 
 /// Whether a former primary still forwards clients, or left its Services so recently that more may arrive.

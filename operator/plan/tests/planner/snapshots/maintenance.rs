@@ -128,3 +128,21 @@ fn a_master_is_resized_without_a_switchover() {
     let plan = world("", [resizable, "", "", ""]);
     assert_eq!(steps(&plan), ["resize dm-a-0"]);
 }
+
+#[test]
+fn a_former_primary_is_replaced_once_its_label_has_moved() {
+    let routed = "since_routed_ms: {dm-a-1: 5000}";
+    for (head, has_label, count) in [(routed, true, 0), (routed, false, 1), ("", true, 1)] {
+        let old = format!(", placement: {{outdated: image, has_primary_label: {has_label}}}");
+        let plan = world(head, ["", &old, "", ""]);
+        assert_eq!(steps(&plan).len(), count, "{plan}");
+    }
+}
+
+#[test]
+fn the_move_of_rw_does_not_interrupt_the_switchover_of_a_rollout() {
+    let old = ", placement: {outdated: image}";
+    let taking = ", busy: 'hand over -rw: dm-b-0'";
+    let plan = world("since_routed_ms: {dm-a-0: 0}", [old, "", taking, ""]);
+    assert_eq!(target(&plan, "dm-a"), "dm-b-0", "{plan}");
+}
