@@ -75,6 +75,13 @@ pub(crate) fn is_blind(observed: &Observed, timing: &Timing) -> bool {
     !has_answers(observed, timing) && all.any(InstanceObservation::is_ready)
 }
 
+/// Whether an instance that answers hears one that does not. The fault is then on the operator's side.
+pub(crate) fn is_partly_blind(observed: &Observed, timing: &Timing) -> bool {
+    observed.instances.values().any(|seen| {
+        seen.is_ready() && seen.fresh_status(timing).is_none() && is_heard(seen, observed, timing)
+    })
+}
+
 /// Whether an instance does not answer the operator, while another observer shows that it works.
 pub(crate) fn is_out_of_reach(name: &InstanceName, observed: &Observed, timing: &Timing) -> bool {
     let Some(seen) = observed.instances.get(name) else {

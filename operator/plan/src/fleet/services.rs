@@ -17,7 +17,7 @@ use crate::detection::{Testimony, is_booting};
 use crate::events::{Event, Reason};
 use crate::group::Decision;
 use crate::observed::{Observed, accepts_writes, defect};
-use crate::reach::{has_answers, is_out_of_reach};
+use crate::reach::{has_answers, is_out_of_reach, is_partly_blind};
 use crate::state::State;
 use crate::step::Step;
 use crate::suffix::{SUFFIX_RO, SUFFIX_RW, SUFFIX_SENTINEL};
@@ -337,14 +337,22 @@ fn is_bypassed(
 ) -> bool {
     groups.iter().enumerate().any(|(index, group)| {
         group.claim.is_some_and(|claim| claim.instance == *name)
-            && is_unreachable(&group.decision, fleet)
+            && is_unreachable(name, &group.decision, fleet, observed)
             && fallback_master(fleet, groups, index, None, observed).is_some()
     })
 }
 
 /// Whether a primary is unreachable: the operator has lost it and no witness reaches it. If the operator has only
 /// just started, an instance must have lost it for longer than a link may be idle.
-fn is_unreachable(decision: &Decision, fleet: &Fleet) -> bool {
+///
+/// The operator's word alone does not count while it also misses instances that evidently work. It may reach only one
+/// member of a hub, for example, which has no link to the others and so cannot speak for them.
+fn is_unreachable(
+    name: &InstanceName,
+    decision: &Decision,
+    fleet: &Fleet,
+    observed: &Observed,
+) -> bool {
     let votes = decision.witnesses.iter().map(|witness| &witness.testimony);
     let votes: Vec<&Testimony> = votes.collect();
     let Some((operator, instances)) = votes.split_first() else {
@@ -353,8 +361,14 @@ fn is_unreachable(decision: &Decision, fleet: &Fleet) -> bool {
     let lost_ms = fleet.timing.idle_link_lost_ms();
     let have_lost =
         |vote: &&Testimony| matches!(vote, Testimony::Dead { silent_ms } if *silent_ms >= lost_ms);
+    let is_confirmed = instances
+        .iter()
+        .any(|it| matches!(it, Testimony::Dead { .. }));
+    let is_doubtful = || {
+        is_out_of_reach(name, observed, &fleet.timing) && is_partly_blind(observed, &fleet.timing)
+    };
     let is_lost = match operator {
-        Testimony::Dead { .. } => true,
+        Testimony::Dead { .. } => is_confirmed || !is_doubtful(),
         Testimony::Unknown { .. } => instances.iter().any(have_lost),
         Testimony::Alive { .. } | Testimony::NoLink => false,
     };

@@ -86,6 +86,25 @@ fn an_instance_that_a_peer_hears_keeps_its_process_and_its_clients() {
 }
 
 #[test]
+fn an_operator_that_misses_working_instances_does_not_move_rw_on_its_own_word() {
+    // Like a member of a hub, the master that answers has no link to the holder.
+    let rw = |links: &str| {
+        let plan = plan_of(&format!(
+            "{HEALTHY_PAIR}
+instances:
+  dm-a-0: {{role: primary, epoch: 1{UNSEEN}}}
+  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0{UNSEEN}}}
+  dm-b-0: {{role: primary, epoch: 1{links}}}
+  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0{UNSEEN}}}
+"
+        ));
+        target(&plan, "dm-rw")
+    };
+    assert_eq!(rw(", stalled: [dm-b-1, 0]"), "dm-a-0");
+    assert_eq!(rw(""), "dm-b-0", "all the others may have failed");
+}
+
+#[test]
 fn a_witness_that_the_operator_is_losing_too_does_not_vote_by_the_age_of_its_answer() {
     let primary = ", age: 650, missed: 2";
     let claim = |replica| claimant(&voters("", [primary, replica, replica])).is_some();
