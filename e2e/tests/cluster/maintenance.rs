@@ -111,8 +111,8 @@ fn pause_resize_and_restart_lose_nothing() {
             )
         };
         under_load(pair, "resize", || {
-            // Kubernetes cannot change the QoS class in place, and adding a limit counts as lowering it.
-            assert_eq!(replaced_by("resize dm --requests cpu=10m,memory=64Mi").0, 4);
+            assert_eq!(replaced_by("resize dm --requests cpu=10m,memory=64Mi").0, 0);
+            // Adding a limit counts as lowering it.
             assert_eq!(replaced_by("resize dm --limits memory=400Mi").0, 4);
             refused(stage, "resize dm --requests memory=1Gi", "above its limit");
             assert_eq!(

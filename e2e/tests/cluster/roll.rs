@@ -152,7 +152,8 @@ fn changes_of_configuration_and_resources_are_rolled_out() {
         &json!({"spec": {"config": {"databases": "8"}}}),
     );
     all_have(&pair, "databases", "8").unwrap();
-    let wanted = json!({"requests": {"cpu": "10m", "memory": "32Mi"}});
+    // These requests change the QoS class, which Kubernetes refuses to do in place.
+    let wanted = json!({"requests": {"cpu": "0", "memory": "0"}});
     roll(&pair, "resources", &json!({"spec": {"resources": wanted}}));
 }
 
