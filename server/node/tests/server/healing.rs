@@ -10,7 +10,9 @@ use tandem_proto::value::Value;
 use tandem_store::database::ScrubStage;
 use tandem_store::{Lsn, checked_json};
 
-use crate::quorum::{await_voters, group, patient_group, promote, shorten_timeout};
+use crate::quorum::{
+    PAUSED, await_voters, begin_voters, group, patient_group, promote, shorten_timeout,
+};
 use crate::support::{Site, converged, forward, primary_with_replica, until};
 
 const KEYS: usize = 2_000;
@@ -197,32 +199,29 @@ fn endless_scripts_on_the_replicas_do_not_stop_the_primary() {
 
 #[test]
 fn a_value_that_takes_longer_than_the_quorum_timeout_to_replicate_is_confirmed() {
-    let [primary, second, mut third] = group(&[]);
-    third.end();
+    let words = [PAUSED, &["--quorum-timeout", "1500"]].concat();
+    let mut sites = [(); 3].map(|()| Site::prepare(&words));
     let port = crate::support::free_port();
+    forward(port, sites[0].port, |_, _| {});
     // The primary sends at most 3 MB per second through each connection.
-    forward(port + 2000, primary.port + 2000, |chunk, is_reply| {
+    forward(port + 2000, sites[0].port + 2000, |chunk, is_reply| {
         if is_reply {
             std::thread::sleep(Duration::from_millis(10) * chunk.len() as u32 / (32 << 10));
         }
     });
-    let epoch = primary.status().epoch.to_string();
-    let follow = ["TANDEM", "FOLLOW", &epoch, "127.0.0.1", &port.to_string()];
-    until("the voter uses the slow line", || {
-        // Until that link is up, the voter may return to the primary's own address.
-        if second.status().links.iter().all(|it| it.port != port) {
-            second.client().ok(&follow);
-        }
-        second
-            .status()
-            .links
-            .iter()
-            .any(|it| it.port == port && it.last_contact_ms.is_some() && it.lag_ms == 0)
-    });
+    // Voters return to the address that their primary announces, so it must have no other.
+    sites[0].configure(&["--replica-announce-port", &port.to_string()]);
+    let voters = [port, sites[1].port, sites[2].port].map(|it| format!("127.0.0.1:{it}"));
+    for site in &mut sites {
+        site.configure(&["--sync-voters", &voters.join(" ")]);
+    }
+    let [primary, second, mut third] = begin_voters(sites, &voters[0], &Default::default());
+    third.end();
     let value: String = std::iter::repeat_with(fastrand::alphanumeric)
         .take(8 << 20)
         .collect();
     primary.client().ok(&["SET", "large", &value]);
+    assert_eq!(second.status().links[0].port, port);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tandem_proto::Epoch;
 use tandem_proto::status::quorum::Charter;
 use tandem_proto::value::Value;
 
-const PAUSED: &[&str] = &["--election-timeout", "0"];
+pub(crate) const PAUSED: &[&str] = &["--election-timeout", "0"];
 
 /// Starts three voters whose elections are paused. The first is the primary. A stall of the machine can exceed their
 /// `quorum-timeout`, so most tests use [`patient_group`].
@@ -33,9 +33,18 @@ pub(crate) fn start_voters(words: &[&str], machines: &[Machine; 3]) -> [Site; 3]
     let mut sites = [(); 3].map(|()| Site::prepare(&words));
     list_voters(&mut sites);
     let primary = format!("127.0.0.1:{}", sites[0].port);
+    begin_voters(sites, &primary, machines)
+}
+
+/// Starts prepared voters. The others follow the first one, which they reach at `primary`.
+pub(crate) fn begin_voters(
+    mut sites: [Site; 3],
+    primary: &str,
+    machines: &[Machine; 3],
+) -> [Site; 3] {
     for (at, site) in sites.iter_mut().enumerate() {
         if at > 0 {
-            site.configure(&["--replicaof", &primary]);
+            site.configure(&["--replicaof", primary]);
         }
         site.begin_on(machines[at].clone());
     }
