@@ -299,7 +299,13 @@ impl Drop for Stage {
         if self.is_removed() {
             return;
         }
-        if let Err(error) = self.abandon_namespace() {
+        // On a developer's cluster, no pod is deleted by force, and a namespace that stays is reported.
+        let removal = if self.cluster.is_own() {
+            self.abandon_namespace()
+        } else {
+            self.remove_namespace()
+        };
+        if let Err(error) = removal {
             self.says(format_args!("the namespace stays: {error:#}"));
         }
     }
