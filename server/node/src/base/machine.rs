@@ -2,7 +2,7 @@
 
 use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tandem_link::Now;
 use tandem_merge::steady::Reading;
 use tandem_store::disk::{Disk, RealDisk};
@@ -12,6 +12,8 @@ use tandem_store::disk::{Disk, RealDisk};
 pub struct Machine {
     pub disk: Arc<dyn Disk>,
     pub clocks: Arc<dyn Clocks>,
+    /// The time between two syncs of a log with `appendfsync everysec`.
+    pub sync_period: Duration,
 }
 
 impl Default for Machine {
@@ -19,6 +21,7 @@ impl Default for Machine {
         Self {
             disk: Arc::new(RealDisk),
             clocks: Arc::new(SystemClocks),
+            sync_period: Duration::from_secs(1),
         }
     }
 }

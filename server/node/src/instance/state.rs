@@ -160,7 +160,7 @@ impl Instance {
             tls: Tls::default(),
             catalog: StoredCatalog::default(),
             logs: LogNotifier::default(),
-            syncer: Syncer::default(),
+            syncer: Syncer::new(machine.sync_period),
             swapping: Mutex::default(),
             has_members: AtomicBool::default(),
             writer_tag: AtomicU32::default(),

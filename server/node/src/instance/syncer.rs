@@ -13,6 +13,7 @@ use tandem_store::log::Log;
 /// Starts syncs and reports when they are complete.
 #[derive(Debug)]
 pub struct Syncer {
+    period: Duration,
     wanted: Mutex<bool>,
     signal: Condvar,
     stop: AtomicBool,
@@ -25,11 +26,10 @@ pub struct Syncer {
     edges: AtomicU64,
 }
 
-const PERIOD: Duration = Duration::from_secs(1);
-
-impl Default for Syncer {
-    fn default() -> Self {
+impl Syncer {
+    pub(super) fn new(period: Duration) -> Self {
         Self {
+            period,
             wanted: Mutex::new(false),
             signal: Condvar::new(),
             stop: AtomicBool::new(false),
@@ -40,9 +40,7 @@ impl Default for Syncer {
             edges: AtomicU64::new(0),
         }
     }
-}
 
-impl Syncer {
     /// Applies the setting `appendfsync`.
     pub fn configure(&self, policy: AppendFsync) {
         self.always
@@ -110,7 +108,7 @@ impl Syncer {
                 let mut wanted = self.wanted.lock();
                 // A sync that has failed is not repeated at once.
                 if !(*wanted || moved && self.has_step(store)) {
-                    self.signal.wait_for(&mut wanted, PERIOD);
+                    self.signal.wait_for(&mut wanted, self.period);
                 }
                 std::mem::take(&mut *wanted)
             };

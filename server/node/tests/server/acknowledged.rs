@@ -3,9 +3,9 @@
 use crate::gate::Gate;
 use crate::support::{Client, Site, simple, until, wait_for_replica};
 use std::io::{ErrorKind, Read as _};
-use std::time::Instant;
+use std::time::Duration;
+use tandem_node::base::machine::Machine;
 use tandem_proto::value::{Value, encode_command};
-use tandem_sim::disk::SimDisk;
 use tandem_store::disk::SYNC_STEP_BYTES;
 
 /// Starts a site on a gated disk. It has one I/O thread, so that a test can observe the thread's turns.
@@ -130,23 +130,21 @@ fn waitaof_waits_for_all_databases_that_were_written_to() {
 }
 
 #[test]
-fn a_log_that_grows_quickly_is_synced_more_than_once_a_second() {
-    // Syncs of a busy real disk could take too long.
-    let [primary, replica] = [&["--server-id", "1"][..], &[]]
-        .map(|words| Site::start_on(words, Gate::before(SimDisk::default()).machine()));
+fn a_log_that_grows_quickly_is_synced_ahead_of_the_timer() {
+    let machine = Machine {
+        sync_period: Duration::from_secs(10_000),
+        ..Machine::default()
+    };
+    let primary = Site::start_on(&["--server-id", "1"], machine.clone());
+    let replica = Site::start_on(&[], machine);
     replica.follow(&primary);
     wait_for_replica(&primary, &replica);
-    let (mut client, value) = (primary.client(), vec![b'x'; SYNC_STEP_BYTES as usize]);
-    for site in [&primary, &replica] {
-        let (begun, log) = (Instant::now(), &site.database(0).log);
-        let mut rounds = 0;
-        until("more syncs than seconds", || {
-            let written = log.written();
-            client.ok(&[&b"SET"[..], b"k", &value]);
-            until("the sync", || log.durable() >= written + SYNC_STEP_BYTES);
-            rounds += 1;
-            rounds > begun.elapsed().as_secs() + 3
-        });
+    let value = vec![b'x'; SYNC_STEP_BYTES as usize];
+    for site in [&replica, &primary] {
+        let log = &site.database(0).log;
+        let written = log.written();
+        primary.client().ok(&[&b"SET"[..], b"k", &value]);
+        until("the sync", || log.durable() >= written + SYNC_STEP_BYTES);
     }
 }
 

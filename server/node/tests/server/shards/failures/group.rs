@@ -27,8 +27,8 @@ pub(super) struct Host {
 
 fn machine(gate: &Gate, boots: u32) -> Machine {
     Machine {
-        disk: Arc::new(gate.clone()),
         clocks: Arc::new(Boot(boots)),
+        ..gate.machine()
     }
 }
 
