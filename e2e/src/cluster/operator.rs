@@ -9,7 +9,9 @@ use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
-use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
+use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::{
+    CustomResourceDefinition, CustomResourceDefinitionSpec,
+};
 use kube::api::{DeleteParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
@@ -230,7 +232,7 @@ pub fn install_definitions(stage: &Stage) -> Result<()> {
         let wanted: serde_json::Value = serde_saphyr::from_str(&text)?;
         let wanted: CustomResourceDefinition = serde_json::from_value(wanted)?;
         let installed = stage.cluster().run(definitions.get_opt(&name))?;
-        if installed.is_none_or(|it| it.spec.versions != wanted.spec.versions) {
+        if installed.is_none_or(|it| without_defaults(it.spec) != wanted.spec) {
             stage.apply(&text)?;
         }
         wait_until("the API serves the definition", READY_LIMIT, || {
@@ -245,6 +247,13 @@ pub fn install_definitions(stage: &Stage) -> Result<()> {
         })?;
     }
     Ok(())
+}
+
+/// Removes the fields that the API server fills in.
+fn without_defaults(mut spec: CustomResourceDefinitionSpec) -> CustomResourceDefinitionSpec {
+    spec.conversion = None;
+    spec.names.list_kind = None;
+    spec
 }
 
 fn root() -> PathBuf {

@@ -246,13 +246,15 @@ impl Stage {
             ..Namespace::default()
         };
         let api: Api<Namespace> = Api::all(self.cluster.client());
-        // An earlier stage of the same name may still be terminating.
-        let what = format!("the namespace `{}` is created", self.namespace);
+        let what = format!("no earlier namespace `{}` is left", self.namespace);
         wait_until(&what, REMOVE_LIMIT, || {
-            self.cluster
-                .run(api.create(&PostParams::default(), &namespace))?;
+            let earlier = self.cluster.run(api.get_opt(&self.namespace))?;
+            ensure!(earlier.is_none(), "it still exists");
             Ok(())
-        })
+        })?;
+        self.cluster
+            .run(api.create(&PostParams::default(), &namespace))?;
+        Ok(())
     }
 
     /// Deletes the namespace and kills its pods. Kubernetes removes the rest while the next story begins.
