@@ -1,4 +1,7 @@
 //! The operator's client for one instance: one connection, with a timeout for each command.
+//!
+//! Each command waits for the [`Mandate`], so that a leader that was replaced during a stall changes nothing. Only
+//! `TANDEM STATUS` is exempt: a probe that waited would count as missed, and a healthy instance would look hung.
 
 mod access;
 mod endpoint;
@@ -23,6 +26,7 @@ use tandem_proto::{Epoch, InstanceId, ServerId};
 use tokio::time::timeout;
 
 use crate::earlier;
+use crate::mandate::{Deposed, Mandate};
 
 pub use access::{
     AUTHORITIES_KEY, Access, CERTIFICATE_KEY, Identity, IdentityError, PRIVATE_KEY_KEY,
@@ -59,6 +63,9 @@ pub enum Error {
         #[source]
         source: serde_json::Error,
     },
+    /// The command was not sent.
+    #[error(transparent)]
+    Deposed(#[from] Deposed),
 }
 
 impl Error {
@@ -102,6 +109,7 @@ pub struct Promotion {
 pub struct InstanceClient {
     address: Address,
     connection: Connection,
+    mandate: Mandate,
     response_timeout: Duration,
     /// Whether the last probe has shown an `rw-port`. Releases without one do not know `PROBE`.
     has_rw_port: bool,
@@ -132,6 +140,7 @@ impl InstanceClient {
         Ok(Self {
             address: address.clone(),
             connection,
+            mandate: access.mandate.clone(),
             response_timeout,
             has_rw_port: false,
         })
@@ -396,7 +405,12 @@ impl InstanceClient {
 
     async fn json<T: DeserializeOwned>(&mut self, command: AdminCommand) -> Result<T, Error> {
         let verb = format!("TANDEM {}", command.name());
-        let reply = self.call(&verb, &command.to_args()).await?;
+        let args = command.to_args();
+        let reply = if matches!(command, AdminCommand::Status | AdminCommand::Probe { .. }) {
+            self.call_without_mandate(&verb, &args).await?
+        } else {
+            self.call(&verb, &args).await?
+        };
         let text = reply.as_bytes().unwrap_or_default();
         serde_json::from_slice(text).map_err(|source| Error::Decode {
             address: self.address.clone(),
@@ -407,6 +421,15 @@ impl InstanceClient {
 
     /// Sends a command. `verb` names it in errors, which must not show its arguments.
     async fn call(&mut self, verb: &str, args: &[impl AsRef<[u8]>]) -> Result<Value, Error> {
+        self.mandate.confirm().await?;
+        self.call_without_mandate(verb, args).await
+    }
+
+    async fn call_without_mandate(
+        &mut self,
+        verb: &str,
+        args: &[impl AsRef<[u8]>],
+    ) -> Result<Value, Error> {
         let reply = self.connection.call(args, self.response_timeout).await;
         reply.map_err(|source| Error::Command {
             address: self.address.clone(),
@@ -439,21 +462,54 @@ async fn log_in(
 
 #[cfg(test)]
 mod tests {
+    use std::time::Instant;
+
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpListener;
 
     use super::*;
 
-    #[tokio::test]
-    async fn a_slow_login_succeeds_after_the_next_password_was_tried() {
+    const PATIENCE: Duration = Duration::from_secs(30);
+
+    async fn listen() -> (TcpListener, Address) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = Address {
             host: "127.0.0.1".into(),
             port: listener.local_addr().unwrap().port(),
         };
+        (listener, address)
+    }
+
+    #[tokio::test]
+    async fn a_stalled_leader_probes_but_sends_no_other_command() {
+        let (listener, address) = listen().await;
+        let access = Access::default();
+        let login = InstanceClient::connect_with_any(&address, &access, PATIENCE);
+        let mut client = login.await.unwrap();
+        let (mut instance, _) = listener.accept().await.unwrap();
+        let before_stall = Instant::now().checked_sub(Duration::from_secs(2));
+        access.mandate.begin(before_stall.unwrap());
+
+        instance.write_all(b"+OK\r\n").await.unwrap();
+        let probed = timeout(PATIENCE, client.probe(600)).await.unwrap();
+        assert!(matches!(probed, Err(Error::Decode { .. })));
+
+        let change = client.store_directory(Directory::default());
+        let (changed, ()) = futures::future::join(change, async { access.mandate.end() }).await;
+        assert!(matches!(changed, Err(Error::Deposed(_))));
+
+        drop(client);
+        let mut received = String::new();
+        instance.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "*2\r\n$6\r\nTANDEM\r\n$6\r\nSTATUS\r\n");
+    }
+
+    #[tokio::test]
+    async fn a_slow_login_succeeds_after_the_next_password_was_tried() {
+        let (listener, address) = listen().await;
         let access = Access {
             passwords: vec!["current".into(), "former".into()],
-            identity: None,
+            ..Access::default()
         };
         let instance = async {
             let (mut first, _) = listener.accept().await.unwrap();
@@ -462,7 +518,7 @@ mod tests {
             first.write_all(b"+OK\r\n").await.unwrap();
             [first, second]
         };
-        let login = InstanceClient::connect_with_any(&address, &access, Duration::from_secs(30));
+        let login = InstanceClient::connect_with_any(&address, &access, PATIENCE);
         let (client, _streams) = tokio::join!(login, instance);
         client.unwrap();
     }

@@ -23,6 +23,7 @@ mod earlier;
 pub mod error;
 pub mod instance_client;
 pub mod journal;
+pub mod mandate;
 pub mod observe;
 pub mod page;
 pub mod reconcile;

@@ -61,11 +61,6 @@ pub trait Runtime: Send + Sync + 'static {
     /// A failure of this runtime.
     type Error: std::error::Error + Send + Sync + 'static;
 
-    /// Returns whether this operator is the leader. Waits while that is in doubt, as it is after a stall.
-    fn confirm_leadership(&self) -> impl Future<Output = bool> + Send {
-        async { true }
-    }
-
     /// Returns the processes and addresses of all known instances.
     fn instances(&self) -> BTreeMap<InstanceName, InstanceView>;
 
@@ -179,7 +174,7 @@ pub trait Runtime: Send + Sync + 'static {
     fn stop(&self, instance: &InstanceName)
     -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Returns the credentials for the instances.
+    /// Returns the credentials for the instances, and the mandate of this operator.
     fn access(&self) -> Access;
 
     /// Returns the duplications that are declared for the resource, without waiting.

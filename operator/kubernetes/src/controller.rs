@@ -27,6 +27,7 @@ use futures::future::{LocalBoxFuture, join_all};
 use kube::client::ClientBuilder;
 use kube::{Client, Config};
 use tandem_operator_core::error::chain;
+use tandem_operator_core::mandate::Mandate;
 use tandem_operator_core::page::{self, Board};
 use tandem_operator_core::resource::kinds::{self, PerKind};
 use tandem_operator_core::system::signals::shutdown_signal;
@@ -35,7 +36,6 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
 use crate::error::Error;
-use crate::mandate::Mandate;
 use crate::watch::world::{Scope, World};
 
 pub use dispatch::{Shared, dispatch};

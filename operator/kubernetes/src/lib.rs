@@ -6,7 +6,6 @@
 //! | --- | --- |
 //! | `error`, `names`, `decode` | Errors; names, labels and ports; conversion from JSON |
 //! | `earlier` | Support for earlier releases |
-//! | `mandate` | Whether this operator may act |
 //! | `tls_stage` | The steps in which TLS is turned on |
 //! | `cache` | Watched objects, reduced to the fields that the operator reads |
 //! | `desired`, `patch`, `ownership` | The validated resource; merge patches; owner references |
@@ -35,7 +34,6 @@ pub mod decode;
 pub mod desired;
 mod earlier;
 pub mod error;
-mod mandate;
 pub mod names;
 pub mod objects;
 pub mod observe;

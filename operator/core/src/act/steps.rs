@@ -16,6 +16,7 @@ use tandem_proto::{Epoch, InstanceId, ServerId};
 use super::rw::{self, MoveError};
 use crate::error::{BoxError, chain};
 use crate::instance_client::{self, COMMAND_TIMEOUT, InstanceClient, Promotion};
+use crate::mandate::Deposed;
 use crate::runtime::Runtime;
 
 /// Added to the collection time to get the timeout of a promotion.
@@ -43,8 +44,8 @@ pub(super) enum StepError {
     /// The instance has promised a later term since the step was planned.
     #[error("an election has begun since the step was planned")]
     Election,
-    #[error("this operator has lost the leader Lease")]
-    Deposed,
+    #[error(transparent)]
+    Deposed(#[from] Deposed),
     /// The runtime does not know an instance of the step, or its address.
     #[error("instance {0} is not known")]
     Unknown(InstanceName),
@@ -76,9 +77,9 @@ impl<R: Runtime> StepTask<R> {
     /// Runs the step. Every command has a timeout.
     pub(super) async fn run(&self) -> Result<Done, StepError> {
         self.check_claim().await?;
-        if !self.runtime.confirm_leadership().await {
-            return Err(StepError::Deposed);
-        }
+        // Each command waits for the mandate too, but an election during that wait would go unnoticed.
+        let mandate = self.runtime.access().mandate;
+        mandate.confirm().await?;
         self.check_elections().await?;
         self.execute().await
     }

@@ -14,6 +14,8 @@ use tandem_client::validity::Validity;
 use tandem_client::{Connection, Stream};
 use tandem_plan::Address;
 
+use crate::mandate::Mandate;
+
 /// Key of the certificate in a Secret, as cert-manager writes it.
 pub const CERTIFICATE_KEY: &str = "tls.crt";
 /// Key of the certificate's private key.
@@ -31,6 +33,8 @@ pub struct Access {
     pub passwords: Vec<String>,
     /// The certificate that the instances and the operator present to each other; `None` without TLS.
     pub identity: Option<Identity>,
+    /// The right to send commands other than requests for the status.
+    pub mandate: Mandate,
 }
 
 impl Access {

@@ -7,11 +7,10 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper::{Method, Request, Uri};
+use tandem_operator_core::mandate::Mandate;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::{BoxError, Layer, Service};
-
-use crate::mandate::Mandate;
 
 /// Concurrent requests per class.
 const CALLS_MAX: usize = 16;
@@ -116,8 +115,8 @@ where
                 Some(permits) => Some(permits.acquire_owned().await?),
                 None => None,
             };
-            if is_write && !mandate.confirm().await {
-                return Err(BoxError::from("this operator has lost the leader Lease"));
+            if is_write {
+                mandate.confirm().await?;
             }
             timeout(limit, answer).await?.map_err(Into::into)
         })

@@ -18,11 +18,11 @@ use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use tandem_operator_core::error::chain;
+use tandem_operator_core::mandate::Mandate;
 use tandem_operator_core::system::random::random_password;
 use tokio::time::{sleep, timeout};
 
 use super::sight::Sight;
-use crate::mandate::Mandate;
 use standby::ObservedLeader;
 use timing::{DURATION, RENEW};
 

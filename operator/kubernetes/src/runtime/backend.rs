@@ -285,10 +285,6 @@ impl KubernetesRuntime {
 impl Runtime for KubernetesRuntime {
     type Error = Error;
 
-    async fn confirm_leadership(&self) -> bool {
-        self.world.mandate.confirm().await
-    }
-
     fn instances(&self) -> BTreeMap<InstanceName, InstanceView> {
         let specification = self.specification();
         let pods = self.own(&specification.desired).pods().into_iter();
@@ -428,6 +424,7 @@ impl Runtime for KubernetesRuntime {
         Access {
             passwords: self.passwords.read().clone(),
             identity,
+            mandate: self.world.mandate.clone(),
         }
     }
 

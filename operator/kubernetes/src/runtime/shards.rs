@@ -102,6 +102,8 @@ impl KubernetesShards {
         report: watch::Sender<Report>,
         announcer: Announcer,
     ) -> Self {
+        let mut credentials = Credentials::default();
+        credentials.access.mandate.clone_from(&world.mandate);
         Self {
             writes: Writes::new(Arc::clone(&world)),
             entrances: Entrances::new(Arc::clone(&world)),
@@ -111,7 +113,7 @@ impl KubernetesShards {
             cluster,
             report,
             announcer,
-            credentials: tokio::sync::Mutex::default(),
+            credentials: tokio::sync::Mutex::new(credentials),
             applied: Mutex::default(),
         }
     }

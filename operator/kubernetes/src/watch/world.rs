@@ -20,6 +20,7 @@ use kube::{Api, Client, Resource};
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use tandem_api::labels;
+use tandem_operator_core::mandate::Mandate;
 use tokio::sync::{Notify, Semaphore};
 
 use super::duplications::Duplications;
@@ -29,7 +30,6 @@ use crate::cache::nodes::NodeView;
 use crate::cache::slim::Cached;
 use crate::cache::store::{Cache, Key};
 use crate::decode::from_json;
-use crate::mandate::Mandate;
 use crate::objects::children::KINDS;
 
 /// Namespaces whose resources are managed; all when empty.

@@ -404,7 +404,7 @@ impl Runtime for ProcessRuntime {
     fn access(&self) -> Access {
         Access {
             passwords: self.password.clone().into_iter().collect(),
-            identity: None,
+            ..Access::default()
         }
     }
 

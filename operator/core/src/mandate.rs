@@ -55,13 +55,18 @@ impl Standing {
     }
 }
 
-/// The right of this operator to act. Clones share their state.
+/// The operator may no longer act.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this operator has lost the leader Lease")]
+pub struct Deposed;
+
+/// The right of this operator to act. Clones share their state. Without leader election, it always holds.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Mandate(watch::Sender<Standing>);
+pub struct Mandate(watch::Sender<Standing>);
 
 impl Mandate {
     /// Records that a request that was sent at `sent_at` has acquired the Lease.
-    pub(crate) fn begin(&self, sent_at: Instant) {
+    pub fn begin(&self, sent_at: Instant) {
         self.0.send_replace(Standing::Leading {
             ran_at: sent_at,
             resumed_at: None,
@@ -69,7 +74,7 @@ impl Mandate {
     }
 
     /// Records that a request that was sent at `sent_at` has renewed the Lease.
-    pub(crate) fn renew(&self, sent_at: Instant) {
+    pub fn renew(&self, sent_at: Instant) {
         self.0.send_modify(|standing| {
             standing.tick();
             if let Standing::Leading { resumed_at, .. } = standing {
@@ -79,12 +84,12 @@ impl Mandate {
     }
 
     /// Records that the Lease is lost or given up.
-    pub(crate) fn end(&self) {
+    pub fn end(&self) {
         self.0.send_replace(Standing::Deposed);
     }
 
     /// Records that the operator is running, until the future is dropped.
-    pub(crate) async fn detect_stalls(&self) {
+    pub async fn detect_stalls(&self) {
         loop {
             self.0.send_modify(Standing::tick);
             tokio::time::sleep(TICK).await;
@@ -92,15 +97,18 @@ impl Mandate {
     }
 
     /// Whether the controllers wait for a renewal.
-    pub(crate) fn is_in_doubt(&self) -> bool {
+    pub fn is_in_doubt(&self) -> bool {
         self.0.borrow().is_in_doubt()
     }
 
-    /// Waits while the Lease is in doubt, and returns whether the operator may act.
-    pub(crate) async fn confirm(&self) -> bool {
+    /// Waits while the Lease is in doubt, and fails if it is lost.
+    pub async fn confirm(&self) -> Result<(), Deposed> {
         let mut changes = self.0.subscribe();
         let known = changes.wait_for(|standing| !standing.is_in_doubt()).await;
-        known.is_ok_and(|standing| !matches!(*standing, Standing::Deposed))
+        match known.map(|standing| *standing) {
+            Ok(Standing::Uncontested | Standing::Leading { .. }) => Ok(()),
+            Ok(Standing::Deposed) | Err(_) => Err(Deposed),
+        }
     }
 }
 
@@ -113,15 +121,15 @@ mod tests {
     #[test]
     fn only_a_renewal_that_was_sent_after_a_stall_confirms_the_lease() {
         let mandate = Mandate::default();
-        assert_eq!(mandate.confirm().now_or_never(), Some(true));
+        assert_eq!(mandate.confirm().now_or_never(), Some(Ok(())));
         let before_stall = Instant::now().checked_sub(STALL_MIN).unwrap();
         mandate.begin(before_stall);
         assert_eq!(mandate.confirm().now_or_never(), None);
         mandate.renew(before_stall);
         assert_eq!(mandate.confirm().now_or_never(), None);
         mandate.renew(Instant::now());
-        assert_eq!(mandate.confirm().now_or_never(), Some(true));
+        assert_eq!(mandate.confirm().now_or_never(), Some(Ok(())));
         mandate.end();
-        assert_eq!(mandate.confirm().now_or_never(), Some(false));
+        assert_eq!(mandate.confirm().now_or_never(), Some(Err(Deposed)));
     }
 }
