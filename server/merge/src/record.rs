@@ -155,6 +155,12 @@ pub fn peek(record: &[u8]) -> Result<(OriginIndex, u64), DecodeError> {
     Ok((origin, reader.varint("sequence")?))
 }
 
+/// Whether an encoded record closes origins.
+#[inline]
+pub fn has_closes(record: &[u8]) -> bool {
+    record.first().is_some_and(|flags| flags & CLOSES != 0)
+}
+
 fn origin_index(reader: &mut Reader<'_>) -> Result<OriginIndex, DecodeError> {
     let index = OriginIndex(reader.varint32("origin index")?);
     if index.at() >= ORIGINS_MAX {

@@ -5,9 +5,25 @@
 
 use super::{History, Last};
 use crate::origin::{Dot, Origin, OriginIndex};
+use crate::record::RecordHeader;
 use crate::vv::{Row, SharedRows, VersionVector};
+use tandem_proto::ServerId;
 
 impl History {
+    /// Whether a record that is not held yet closes an origin of `group` without having observed all of that origin's
+    /// records that are held here.
+    pub fn is_closed_early_by(&self, header: &RecordHeader, group: ServerId) -> bool {
+        let Some(context) = self.context_if_next(header) else {
+            return false;
+        };
+        header
+            .closes
+            .iter()
+            .filter(|origin| origin.server_id == group)
+            .filter_map(|origin| self.origins.get(origin))
+            .any(|index| self.vv.high(index) > context.high(index))
+    }
+
     /// Marks origins as closed by the record `by`.
     #[inline]
     pub(super) fn close(&mut self, closed: &[Origin], by: Dot) {

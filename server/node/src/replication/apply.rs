@@ -218,6 +218,10 @@ impl Applier {
             let mut requested = self.upstream.requested_resync.lock();
             requested.get_or_insert(FullMode::Merge);
         }
+        if progress.needs_replacement {
+            let mut requested = self.upstream.requested_resync.lock();
+            requested.get_or_insert(FullMode::Replace);
+        }
 
         // Before the ack, so that `WAIT` also waits until changed users are in effect.
         if changed.contains(&SYSTEM) {

@@ -276,7 +276,8 @@ fn late_writes_of_a_removed_primary_undo_no_reset_or_removal() {
 
     failed.begin();
     failed.follow(&successor);
-    for site in [&successor, &replacement] {
+    converged(&failed, &successor);
+    for site in [&successor, &replacement, &failed] {
         let mut reader = site.client();
         until("the last write arrives", || {
             reader.line("SISMEMBER set late") == "1"
@@ -292,6 +293,32 @@ fn late_writes_of_a_removed_primary_undo_no_reset_or_removal() {
     }
     client.ok(&["TANDEM", "LATEWRITES", "OFF"]);
     wait_until_forgotten(&[&successor], "gone");
+}
+
+#[test]
+fn a_primary_that_returns_after_its_origin_was_closed_agrees_with_its_successor() {
+    let (mut failed, mut successor) = primary_with_replica(&["--hz", "50"]);
+    let mut client = failed.client();
+    client.expect(&[("INCRBY visits 100", "100"), ("WAIT 1 60000", "1")]);
+    successor.end();
+    client.expect(&[("INCR visits", "101"), ("SET last write", "OK")]);
+    failed.end();
+    successor.begin();
+    successor.client().expect(&[
+        ("REPLICAOF NO ONE", "OK"),
+        ("DEL visits", "1"),
+        ("SET newer write", "OK"),
+        ("TANDEM INSTANCES", "OK"),
+    ]);
+    wait_until_forgotten(&[&successor], "visits");
+
+    failed.begin();
+    failed.follow(&successor);
+    converged(&failed, &successor);
+    for site in [&successor, &failed] {
+        site.client()
+            .expect(&[("GET visits", "101"), ("EXISTS last newer", "2")]);
+    }
 }
 
 /// Counters that both masters write to.

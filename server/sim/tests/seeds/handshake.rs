@@ -71,6 +71,7 @@ impl From<ReceiveError> for LinkEnd {
             ReceiveError::Quorum(_)
             | ReceiveError::NotLeader(_)
             | ReceiveError::Fenced
+            | ReceiveError::LateWrites
             | ReceiveError::Diverged { .. } => Self::Transient(error.to_string()),
             ReceiveError::Unexpected(_) => Self::broken("confused", &error),
         }

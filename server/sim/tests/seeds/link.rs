@@ -440,6 +440,9 @@ impl Link {
             if !progress.switched.is_empty() && !session.is_resyncing() {
                 dial.requested_resync = None;
             }
+            if progress.needs_replacement {
+                dial.requested_resync.get_or_insert(FullMode::Replace);
+            }
         }
         self.has_switched |= !progress.switched.is_empty();
         self.progress.applied += progress.applied;

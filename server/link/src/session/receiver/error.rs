@@ -30,6 +30,9 @@ pub enum ReceiveError {
     /// The instance has promised another term or begun to lead since the handshake.
     #[error("a promotion has ended the link")]
     Fenced,
+    /// The replica has writes that its group had stopped waiting for, so the log would not make their data equal.
+    #[error("this instance has returned with late writes; a full resync follows their handover")]
+    LateWrites,
     /// The instance had records that the leader lacks. The handshake has to be repeated.
     #[error("writes that no majority had are set aside")]
     Diverged {

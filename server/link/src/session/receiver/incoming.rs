@@ -6,7 +6,9 @@ use crate::session::paused::{Paused, Premise};
 use crate::session::view::SharedView;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_merge::VersionVector;
+use tandem_merge::record::has_closes;
+use tandem_merge::{RecordHeader, VersionVector};
+use tandem_proto::ServerId;
 use tandem_proto::status::LinkState;
 use tandem_store::database::OriginMap;
 use tandem_store::resync::FullResync;
@@ -35,6 +37,24 @@ impl Incoming {
             self.source.raise(index, row.high);
             view.raise_index(index, row.high);
         }
+    }
+
+    /// Whether a record shows that this replica has writes that its `group` had stopped waiting for.
+    ///
+    /// The group has dropped the watermarks of the closed origin (rule 10), so a late increment and a reset no longer
+    /// commute. The replica would apply them in another order than its primary, and has to take the primary's state
+    /// instead. It never applies the record, so the need shows again after a restart.
+    pub(super) fn reveals_late_writes(&self, record: &[u8], group: ServerId) -> bool {
+        if !has_closes(record) {
+            return false;
+        }
+        let decoded = RecordHeader::decode(record).and_then(|(header, _)| self.map.header(header));
+        // An invalid record fails when it is applied.
+        let Ok(header) = decoded else {
+            return false;
+        };
+        let commit = self.database.commit();
+        commit.history.is_closed_early_by(&header, group)
     }
 
     /// Whether everything that the source held at the handshake has been received.

@@ -19,10 +19,10 @@ use crate::session::state::{state_of, state_weight};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, Origins, VersionVector};
-use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::{InstanceId, ServerId};
 use tandem_store::database::{Applied, OriginMap};
 use tandem_store::resync::{Chunk, FullResync};
 use tandem_store::{Lsn, StoreError};
@@ -42,6 +42,8 @@ pub struct Progress {
     pub switched: Vec<Switched>,
     /// Whether a commit point has moved.
     pub has_committed: bool,
+    /// Whether the next hello has to request [`FullMode::Replace`](crate::FullMode).
+    pub needs_replacement: bool,
     /// New status of the link.
     pub status: Option<(LinkState, Reason)>,
     /// Progress of the full resyncs that run. It is set together with `status`.
@@ -54,6 +56,8 @@ pub struct ReceiverSession {
     pub(super) endpoint: Arc<Endpoint>,
     source_id: InstanceId,
     source_run: u64,
+    /// The group of a replica in Async mode.
+    async_group: Option<ServerId>,
     pub(super) databases: BTreeMap<u32, Incoming>,
     refused: BTreeMap<u32, Refusal>,
     pub(super) acks: Arc<Acks>,
@@ -98,9 +102,11 @@ impl ReceiverSession {
             };
         }
         let is_unwanted = hello.kind == LinkKind::Handover && !quorum.accepts_records_of(welcome);
+        let is_async_replica = hello.kind == LinkKind::Replica && voting.is_none();
         let mut session = Self {
             endpoint: Arc::clone(endpoint),
             source_run: welcome.run,
+            async_group: is_async_replica.then_some(welcome.server_id),
             source_id: welcome.instance_id.clone(),
             databases: BTreeMap::new(),
             refused: BTreeMap::new(),
@@ -505,6 +511,7 @@ impl ReceiverSession {
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
+        let async_group = self.async_group;
         let incoming = self.incoming(number)?;
         if incoming.full_resync.is_some() {
             return self.full_records(host, number, (lsn, packed), now, out);
@@ -527,8 +534,11 @@ impl ReceiverSession {
             let record = match records.next_record() {
                 Ok(Some(record)) => record,
                 Ok(None) => break Ok(()),
-                Err(error) => break Err(StoreError::from(error)),
+                Err(error) => break Err(ReceiveError::Store(error.into())),
             };
+            if async_group.is_some_and(|group| incoming.reveals_late_writes(record, group)) {
+                break Err(ReceiveError::LateWrites);
+            }
             match database.apply(record, &incoming.map, &mut admitted) {
                 Ok(Applied::Applied(_, lsn)) => {
                     applied += 1;
@@ -536,9 +546,10 @@ impl ReceiverSession {
                     host.applied(number, record);
                 }
                 Ok(Applied::Skipped(_)) => duplicates += 1,
-                Err(error) => break Err(error),
+                Err(error) => break Err(ReceiveError::Store(error)),
             }
         };
+        self.progress.needs_replacement |= matches!(outcome, Err(ReceiveError::LateWrites));
         self.progress.applied += applied;
         self.progress.duplicates += duplicates;
         self.progress.appended = Some(number);
