@@ -1,9 +1,9 @@
 //! A node is lost for good, and later one is free again. Tandem needs no command.
 
 use anyhow::{Context as _, Result, ensure};
-use k8s_openapi::api::core::v1::{Node, PersistentVolumeClaim, Pod};
-use kube::Api;
+use k8s_openapi::api::core::v1::{Event, Node, PersistentVolumeClaim, Pod};
 use kube::api::DeleteParams;
+use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use tandem_api::{FleetStatus, SingleMaster};
 use tandem_e2e::cluster::clients::pace;
@@ -126,7 +126,49 @@ fn shards_replace_the_instances_of_a_node_that_stays_away_and_spread_again() {
 #[test]
 #[ignore = "needs a cluster"]
 fn a_pair_replaces_a_lost_primary_and_merges_its_last_write_when_the_node_returns() {
-    with_pair("deleted node, Async", |stage, _, pair| {
+    merge_a_lost_volume("deleted node, Async", |stage, _, node, _| {
+        stage.start_node(node).unwrap();
+    });
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn a_volume_that_returns_after_a_week_is_merged_only_when_it_is_annotated() {
+    const REPLACED_AT: &str = "tandem.dev/replaced-at-ms";
+    const WEEK_MS: u64 = 7 * 86_400_000;
+
+    merge_a_lost_volume("forced merge", |stage, pair, node, claim| {
+        let annotate = |key: &str, value: &str| {
+            let change = json!({"metadata": {"annotations": {key: value}}});
+            stage
+                .change::<PersistentVolumeClaim>(claim, &change)
+                .unwrap();
+        };
+        let volume: PersistentVolumeClaim = stage.get(claim).unwrap();
+        let at_ms: u64 = volume.annotations()[REPLACED_AT].parse().unwrap();
+        // The group keeps its watermarks for another day, so the merge is still exact.
+        annotate(REPLACED_AT, &(at_ms - WEEK_MS).to_string());
+        stage.start_node(node).unwrap();
+        wait_until("the merge is refused", HEAL_LIMIT, || {
+            let events = stage.list::<Event>("")?;
+            let mut messages = events.iter().filter_map(|it| it.message.as_deref());
+            ensure!(messages.any(|it| it.contains("force-merge")), "no event");
+            Ok(())
+        })
+        .unwrap();
+        pair.wait_until("a listed volume", HEAL_LIMIT, |status| {
+            status.unmerged_volumes.iter().any(|it| it == claim)
+        })
+        .unwrap();
+        wait_for_visits(pair, 0);
+        annotate("tandem.dev/force-merge", "true");
+    });
+}
+
+/// Loses the node of a primary with its last writes, and expects them after `bring_back`, which gets the names of the
+/// node and the claim.
+fn merge_a_lost_volume(name: &'static str, bring_back: impl FnOnce(&Stage, &Pair, &str, &str)) {
+    with_pair(name, |stage, _, pair| {
         under_load(pair, "salvage", || {
             let lost = pair.writer().unwrap();
             let node = lost.node.as_ref().unwrap();
@@ -157,7 +199,7 @@ fn a_pair_replaces_a_lost_primary_and_merges_its_last_write_when_the_node_return
             .unwrap();
             primary.ask::<()>(&["SET", "visits", "0"]).unwrap();
 
-            stage.start_node(node).unwrap();
+            bring_back(stage, pair, node, claim);
             let merged = pair.wait_until("a merged volume", HEAL_LIMIT, |status| {
                 status.unmerged_volumes.is_empty()
             });

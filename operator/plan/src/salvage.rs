@@ -4,7 +4,7 @@
 //! former primary. That server is not an instance of the resource: it is never promoted, and no plan waits for it.
 
 use tandem_proto::Address;
-use tandem_proto::shards::Assignment;
+use tandem_proto::shards::{Assignment, ShardStatus};
 use tandem_proto::status::{InstanceStatus, LinkKind};
 
 use crate::group::has_merged;
@@ -20,7 +20,7 @@ pub const EXPECTED_FOR_MS: u64 = BEGINS_WITHIN_MS + DAY_MS;
 pub enum Progress {
     /// The volume has no data of this group. Following the primary would overwrite it.
     Foreign,
-    /// This partition of the volume has moved since. Following the primary would delete its late writes.
+    /// This partition of the volume has moved since, so the primary cannot take its late writes.
     Moved(u32),
     /// Its server has to be pointed at the primary.
     Unlinked,
@@ -43,12 +43,19 @@ pub struct Recipients {
     pub replicas: Vec<Option<InstanceStatus>>,
 }
 
-/// Compares the shard map on the old volume with the current one. Returns the state of the salvage if a move keeps its
-/// server from following the primary.
+/// Compares the shard map on the old volume with the current one. Returns the state of the salvage if a move keeps it
+/// from beginning or ending.
+///
+/// Once its server follows the primary, it has the current map. A move then shows as a copy that is left over, which
+/// that server never removes.
 ///
 /// A partition that has come back counts too, because the other shard has closed its origins. One that was arriving may
 /// have been served already, because the map is updated after the switch.
-pub fn blocked_by_move(old: &Assignment, current: &Assignment) -> Option<Progress> {
+pub fn blocked_by_move(volume: &ShardStatus, current: &Assignment) -> Option<Progress> {
+    if let Some(number) = volume.leftovers.first() {
+        return Some(Progress::Moved(*number));
+    }
+    let old = volume.assignment.as_ref()?;
     let own = old.shard;
     let mut blocked = None;
     for ((number, before), now) in old.map.numbered().zip(&current.map.partitions) {
@@ -59,7 +66,7 @@ pub fn blocked_by_move(old: &Assignment, current: &Assignment) -> Option<Progres
         if now.moves.saturating_sub(before.moves) > arrivals {
             return Some(Progress::Moved(number));
         }
-        if now.shard == own && now.to.is_some() {
+        if now.to.is_some() {
             blocked = Some(Progress::Waiting("one of its partitions is moving"));
         }
     }

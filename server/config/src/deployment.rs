@@ -11,6 +11,13 @@ pub const HOST_VARIABLE: &str = "TANDEM_HOST";
 pub const PASSWORD_VARIABLE: &str = "TANDEM_PASSWORD";
 /// Environment variable that a server takes the secret of its links from.
 pub const LINK_SECRET_VARIABLE: &str = "TANDEM_LINK_SECRET";
+/// Environment variable that is set for a server that only hands over the last writes of a replaced volume.
+pub const SALVAGE_VARIABLE: &str = "TANDEM_SALVAGE";
+
+/// Whether [`SALVAGE_VARIABLE`] is set.
+pub fn is_salvage() -> bool {
+    std::env::var_os(SALVAGE_VARIABLE).is_some()
+}
 
 /// Returns the name of the deployment; `None` for a server without an operator.
 pub fn name() -> Option<String> {

@@ -24,6 +24,7 @@ use crate::state::pause_guard::COMMANDS_TIMEOUT;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_config::deployment;
 use tandem_link::shards::{self, Group, Layout, Member, OnChange, Shards, discard};
 use tandem_link::{Endpoint, Now};
 use tandem_merge::{Origin, Stamp};
@@ -115,7 +116,10 @@ pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
         server.spawn(supervise(Arc::clone(server), Arc::clone(shared)));
         server.spawn(announce::run(Arc::clone(server), Arc::clone(shared)));
         server.spawn(sharing::run(Arc::clone(server)));
-        server.spawn(remove_leftovers(Arc::clone(server), Arc::clone(shared)));
+        // No move has waited for a replaced volume, so its copies may have writes that the new shard lacks.
+        if !deployment::is_salvage() {
+            server.spawn(remove_leftovers(Arc::clone(server), Arc::clone(shared)));
+        }
     }
 }
 
@@ -216,6 +220,11 @@ pub(crate) async fn status(server: &Server, shared: &Shared) -> Option<ShardStat
             arrival.reason = server.arrivals.reason(*number);
             arrival.transfer = server.arrivals.transfer(*number);
         }
+    }
+    if deployment::is_salvage() {
+        // The operator asks about this volume, not about the instances that it once knew.
+        let store = &server.instance.store;
+        status.leftovers = block_in_place(|| store.leftovers().map(|it| it.number).collect());
     }
     status.loads = block_in_place(|| server.loads.report(&server.instance, Instant::now()));
     status.entrance_port = announce::own(shared).map(|it| it.port);

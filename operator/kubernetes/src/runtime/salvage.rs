@@ -12,10 +12,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, PodReadinessGate};
+use k8s_openapi::api::core::v1::{EnvVar, PersistentVolumeClaim, Pod, PodReadinessGate};
 use kube::ResourceExt as _;
 use serde_json::json;
 use tandem_api::{InstanceName, labels};
+use tandem_config::deployment::SALVAGE_VARIABLE;
 use tandem_operator_core::error::{BoxError, chain};
 use tandem_operator_core::instance_client::InstanceClient;
 use tandem_operator_core::runtime::Runtime as _;
@@ -266,17 +267,18 @@ impl Salvager {
             return Ok(Progress::Waiting("the master does not answer"));
         };
         let found = progress(&old, &group);
-        if found == Progress::Unlinked {
-            if desired.valid.is_shard() && !is_forced(&salvage.volume) {
-                let before = client.shard_status().await?.assignment;
-                let mut primary = self.connect(&group.address).await?;
-                let Some(current) = primary.shard_status().await?.assignment else {
-                    return Ok(Progress::Waiting("the master has no shard map"));
-                };
-                if let Some(blocked) = before.and_then(|it| blocked_by_move(&it, &current)) {
-                    return Ok(blocked);
-                }
+        // The maps are read after the statuses, so they show every move that has taken a partition out of those.
+        if found != Progress::Foreign && desired.valid.is_shard() && !is_forced(&salvage.volume) {
+            let volume = client.shard_status().await?;
+            let mut primary = self.connect(&group.address).await?;
+            let Some(current) = primary.shard_status().await?.assignment else {
+                return Ok(Progress::Waiting("the master has no shard map"));
+            };
+            if let Some(blocked) = blocked_by_move(&volume, &current) {
+                return Ok(blocked);
             }
+        }
+        if found == Progress::Unlinked {
             client.follow(group.primary.epoch, &group.address).await?;
         }
         Ok(found)
@@ -384,6 +386,13 @@ fn salvage_pod(desired: &Desired, group: &GroupSpec, volume: String) -> Pod {
         .insert(SALVAGES.into(), volume.clone());
     mount(&mut pod, &names::volume(&instance.name), volume);
     let spec = pod.spec.get_or_insert_default();
+    if let Some(server) = spec.containers.first_mut() {
+        server.env.get_or_insert_default().push(EnvVar {
+            name: SALVAGE_VARIABLE.into(),
+            value: Some("true".into()),
+            ..EnvVar::default()
+        });
+    }
     spec.readiness_gates = Some(vec![PodReadinessGate {
         condition_type: SALVAGES.into(),
     }]);

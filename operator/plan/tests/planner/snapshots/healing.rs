@@ -2,7 +2,7 @@
 
 use tandem_plan::Step;
 use tandem_plan::salvage::{EXPECTED_FOR_MS, Progress, Recipients, blocked_by_move, progress};
-use tandem_proto::shards::{Assignment, Map, Partition};
+use tandem_proto::shards::{Assignment, Map, Partition, ShardStatus};
 
 use super::fixture::{edited_plan_of, plan_of, single_plan_of};
 use super::inspect::{claimant, message, reason, steps};
@@ -297,9 +297,21 @@ fn a_salvage_keeps_the_writes_of_a_partition_that_has_moved() {
         ((1, 0, Some(0)), (2, 2, None), has_left),
         ((1, 0, None), (2, 2, None), None),
     ] {
-        let found = blocked_by_move(&assignment(before), &assignment(now));
+        let volume = ShardStatus {
+            assignment: Some(assignment(before)),
+            ..ShardStatus::default()
+        };
+        let found = blocked_by_move(&volume, &assignment(now));
         assert_eq!(found, expected, "{before:?}, {now:?}");
     }
+
+    let current = assignment((1, 1, None));
+    let linked = ShardStatus {
+        assignment: Some(current.clone()),
+        leftovers: [0].into(),
+        ..ShardStatus::default()
+    };
+    assert_eq!(blocked_by_move(&linked, &current), has_left);
 }
 
 #[test]
