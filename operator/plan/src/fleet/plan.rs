@@ -57,7 +57,7 @@ fn plan_fleet(
     };
     let mut groups = decide_groups(fleet, observed, clock);
     hold_back_clients(fleet, &mut groups, observed);
-    let mut rollout = plan_rollout(fleet, &groups, observed);
+    let mut rollout = plan_rollout(fleet, &groups, observed, now_ms);
     debug_assert!(
         rollout.replace.is_none() || rollout.switch_over.is_none(),
         "a rollout replaces an instance and switches over at once"

@@ -27,6 +27,8 @@ use crate::suffix::SUFFIX_RW;
 
 /// Time without routes and clients after which a former primary can be replaced without refusing a connection.
 const QUIET_MS: u64 = 1200;
+/// Longest time after a claim for which the label of the former primary delays its replacement.
+const LABEL_WAIT_MS: u64 = 60_000;
 
 /// The next action of a rolling update.
 ///
@@ -58,6 +60,7 @@ pub(super) fn plan_rollout(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
     observed: &Observed,
+    now_ms: u64,
 ) -> Rollout {
     let mut rollout = Rollout::default();
     let outdated = to_replace(fleet, groups, observed, &mut rollout.waits_for);
@@ -107,7 +110,7 @@ pub(super) fn plan_rollout(
             instance: name.clone(),
         });
     } else if primary(index) != Some(name) {
-        if let Some(why) = why_replica_stays(fleet, name, observed) {
+        if let Some(why) = why_replica_stays(fleet, name, observed, now_ms) {
             let what = format!("the replacement of {name} (changed: {what})");
             rollout.waits_for.push(Waiting::new(what, why));
         } else {
@@ -157,18 +160,20 @@ fn is_stuck(
 /// Returns why a replica that has just been the primary cannot be replaced yet.
 ///
 /// Until the label has moved, the disruption budget of the replicas would not notice that this one is away, and would
-/// release a second voter. If the label cannot be written, the wait ends when the runtime forgets the former route.
+/// release a second voter. If the label cannot be written, the wait ends after [`LABEL_WAIT_MS`].
 fn why_replica_stays(
     fleet: &Fleet,
     name: &InstanceName,
     observed: &Observed,
+    now_ms: u64,
 ) -> Option<&'static str> {
     if is_still_routed(fleet, name, observed) {
         return Some("a node may still route clients to it");
     }
     let has_label = observed.instances.get(name)?.placement.has_primary_label;
-    let was_routed = observed.since_routed_ms.contains_key(name);
-    (has_label && was_routed).then_some("its pod still has the label of a primary")
+    let claim = observed.claims.get(&fleet.group_of(name)?.name)?;
+    let is_recent = now_ms.abs_diff(claim.at_ms) < LABEL_WAIT_MS;
+    (has_label && is_recent).then_some("its pod still has the label of a primary")
 }
 
 /// Whether a former primary still forwards clients, or left its Services so recently that more may arrive.

@@ -2,7 +2,7 @@
 
 use super::fixture::plan_of;
 use super::inspect::{reason, steps, target};
-use super::pair::{SWITCHOVER, world};
+use super::pair::{HEALTHY_PAIR, SWITCHOVER, pair, world};
 
 const HEALTHY: [&str; 4] = [""; 4];
 
@@ -131,10 +131,11 @@ fn a_master_is_resized_without_a_switchover() {
 
 #[test]
 fn a_former_primary_is_replaced_once_its_label_has_moved() {
-    let routed = "since_routed_ms: {dm-a-1: 5000}";
-    for (head, has_label, count) in [(routed, true, 0), (routed, false, 1), ("", true, 1)] {
+    // No Service has routed to it, as with the primary of a hub.
+    for (age_ms, has_label, count) in [(30_000, true, 0), (30_000, false, 1), (60_000, true, 1)] {
+        let head = HEALTHY_PAIR.replace("epoch: 1", &format!("epoch: 1, age: {age_ms}"));
         let old = format!(", placement: {{outdated: image, has_primary_label: {has_label}}}");
-        let plan = world(head, ["", &old, "", ""]);
+        let plan = plan_of(&pair(&head, ["", &old, "", ""]));
         assert_eq!(steps(&plan).len(), count, "{plan}");
     }
 }
