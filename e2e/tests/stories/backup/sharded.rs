@@ -110,6 +110,11 @@ impl Cluster {
         self.complete(partition)
     }
 
+    fn leftovers(&self, shard: u32) -> Result<usize> {
+        let json: String = ask(self.at(shard), "TANDEM SHARDS STATUS")?;
+        Ok(serde_json::from_str::<ShardStatus>(&json)?.leftovers.len())
+    }
+
     fn digests(&self) -> Result<Vec<String>> {
         (0..PARTITIONS)
             .map(|it| self.owner(it).digest(it))
@@ -250,6 +255,27 @@ fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
     ensure!(last.owner(1).digest(1)? != old.owner(1).digest(1)?);
     succeeds(last.at(1), &own)?;
     ensure!(last.digests()? == old.digests()?);
+    Ok(())
+}
+
+#[test]
+fn the_server_of_a_salvage_keeps_and_reports_a_partition_that_has_moved() -> Result<()> {
+    let _story = Story::begin();
+    let mut cluster = Cluster::prepare(&["1", "2"], PARTITIONS)?;
+    cluster.servers[0].run_under(&["env", "TANDEM_SALVAGE=true"]);
+    cluster.servers[0].restart()?;
+    cluster.publish()?;
+    cluster.fill()?;
+    cluster.relocate(0, 1)?;
+    // An ordinary server removes two copies meanwhile, one after the other.
+    for partition in [1, 3] {
+        cluster.relocate(partition, 0)?;
+        wait_for("the removal", TIMEOUT, || {
+            Ok((cluster.leftovers(1)? == 0).then_some(()))
+        })?;
+    }
+    cluster.servers[0].restart()?;
+    ensure!(cluster.leftovers(0)? == 1);
     Ok(())
 }
 

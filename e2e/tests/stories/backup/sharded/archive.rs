@@ -4,7 +4,6 @@ use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Server, Story};
-use tandem_proto::shards::ShardStatus;
 
 use super::writers::{Numbers, Routed};
 use super::{Cluster, PARTITIONS, add_user, key_of, load_library, wait_for_user};
@@ -22,11 +21,6 @@ impl Cluster {
             let period = self.at(0).status()?.archive.unwrap_or_default();
             Ok((period.earliest_ms > 0 && period.latest_ms > now_ms).then_some(()))
         })
-    }
-
-    fn leftovers(&self, shard: u32) -> Result<usize> {
-        let json: String = ask(self.at(shard), "TANDEM SHARDS STATUS")?;
-        Ok(serde_json::from_str::<ShardStatus>(&json)?.leftovers.len())
     }
 }
 
