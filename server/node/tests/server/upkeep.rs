@@ -314,6 +314,10 @@ fn a_primary_that_returns_after_its_origin_was_closed_agrees_with_its_successor(
 
     failed.begin();
     failed.follow(&successor);
+    // The counter is also 101 before the deletion arrives, and a digest is not a snapshot.
+    until("the deletion has arrived", || {
+        failed.client().line("EXISTS newer") == "1"
+    });
     converged(&failed, &successor);
     for site in [&successor, &failed] {
         site.client()
