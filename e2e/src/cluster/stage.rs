@@ -246,15 +246,13 @@ impl Stage {
             ..Namespace::default()
         };
         let api: Api<Namespace> = Api::all(self.cluster.client());
-        let what = format!("no earlier namespace `{}` is left", self.namespace);
+        // An earlier stage of the same name may still be terminating.
+        let what = format!("the namespace `{}` is created", self.namespace);
         wait_until(&what, REMOVE_LIMIT, || {
-            let earlier = self.cluster.run(api.get_opt(&self.namespace))?;
-            ensure!(earlier.is_none(), "it still exists");
+            self.cluster
+                .run(api.create(&PostParams::default(), &namespace))?;
             Ok(())
-        })?;
-        self.cluster
-            .run(api.create(&PostParams::default(), &namespace))?;
-        Ok(())
+        })
     }
 
     /// Deletes the namespace and kills its pods. Kubernetes removes the rest while the next story begins.
