@@ -137,7 +137,7 @@ impl Tenure {
     /// the operator needs time to report a change.
     pub fn contact(&mut self, now_ms: u64) {
         let first_ms = match self.contacts_ms {
-            Some((first_ms, last_ms)) if now_ms <= last_ms + self.timeout_ms => first_ms,
+            Some((first_ms, last_ms)) if now_ms < last_ms + self.timeout_ms => first_ms,
             _ => now_ms,
         };
         self.contacts_ms = Some((first_ms, now_ms));
@@ -248,6 +248,17 @@ mod tests {
             false, false, false, true, true, false, false, false, false, true,
         ];
         assert_eq!(times.map(&mut after_probe), expected);
+    }
+
+    #[test]
+    fn a_contact_at_the_very_end_of_the_tenure_follows_a_gap() {
+        let mut tenure = Tenure::default();
+        for at_ms in [1000, 1300, 1600] {
+            tenure.probed(600, at_ms);
+        }
+        assert_eq!(tenure.current_until_ms(), 2200);
+        tenure.probed(600, 2200);
+        assert!(!tenure.is_current(2200));
     }
 
     #[test]

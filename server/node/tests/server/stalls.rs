@@ -134,9 +134,16 @@ fn without_an_operator_a_replaced_primary_discards_the_write_of_a_client_that_ha
 
 #[test]
 fn a_write_that_tcp_repeats_just_after_an_isolation_is_discarded_if_its_client_has_left() {
-    let primary = Site::start(&["--server-id", "1", "--rw-port", "auto"]);
-    let (mut gone, mut operator) = (used(&primary), primary.client());
-    drop(replica_of(&primary));
+    let primary = Site::start(&["--server-id", "1", "--rw-port", "auto", "--io-threads", "1"]);
+    let mut gone = used(&primary);
+    let mut operator = primary.client();
+    let replica = replica_of(&primary);
+    // Otherwise the late result of a check could end the isolation before `gone` has been silent for long.
+    until("the primary is confirmed", || {
+        operator.text(&["TANDEM", "STATUS", "PROBE", "2500"]);
+        !primary.has_lapsed()
+    });
+    drop(replica);
     operator.text(&["TANDEM", "STATUS", "PROBE", "2500"]);
     until("the primary is isolated", || primary.has_lapsed());
     until("probes have ended the isolation", || {
@@ -153,7 +160,8 @@ fn assert_a_last_write_is_discarded(gone: &mut Client, primary: &Site) {
         .expect("corks");
     gone.ask(&["SET", "k", "1"]);
     gone.socket().shutdown(Shutdown::Write).expect("closes");
-    assert!(gone.next_line().starts_with("TRYAGAIN"));
+    let reply = gone.next_line();
+    assert!(reply.starts_with("TRYAGAIN"), "{reply}");
     primary.client().expect(&[("GET k", "nil")]);
 }
 
