@@ -298,6 +298,7 @@ impl Archiver<'_> {
             Some(self.upkeep.earliest_ms.get()).filter(|ms| *ms <= header.complete_ms);
         let progress = Progress {
             archive: id.to_owned(),
+            data_set: Some(server.data_set.clone()),
             position: header.to.clone(),
             period: ArchiveStatus {
                 earliest_ms: earliest_ms.unwrap_or(0),

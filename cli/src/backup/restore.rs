@@ -160,6 +160,8 @@ fn of_others(mut all: Vec<Manifest>, own: &str) -> Result<Vec<Manifest>> {
 fn newest(listing: Listing, own: &str) -> Result<Manifest> {
     let mut all = of_others(listing.complete, own)?;
     let newest = all.remove(all.len() - 1);
+    // An archiver can save a new, empty master before it has agreed on a data set with its peers.
+    all.retain(|one| one.data_set == newest.data_set || one.keys > 0);
     ensure!(
         all.iter().all(|one| one.data_set == newest.data_set),
         "the store has backups of several data sets; choose one from `backup --list` with --backup"

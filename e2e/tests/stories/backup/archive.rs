@@ -545,3 +545,31 @@ fn the_end_of_an_archive_removes_its_status() -> Result<()> {
         Ok(at.status()?.archive.is_none().then_some(()))
     })
 }
+
+#[test]
+fn an_archive_follows_the_data_set_on_which_two_masters_agree() -> Result<()> {
+    let _story = Story::begin();
+    let store = Store::new()?;
+    let first = Server::start(&[("server-id", "1")])?;
+    let a = first.instance();
+    let _archiver = store.archive(a)?;
+    wait_for("a backup of the empty master", TIMEOUT, || {
+        Ok(a.status()?.archive.filter(|it| it.earliest_ms > 0))
+    })?;
+    let linked = moment();
+    let second = Server::start(&[("server-id", "2"), ("cluster-id", &"0".repeat(40))])?;
+    let b = second.instance();
+    for (at, peer, id) in [(a, b, 2), (b, a, 1)] {
+        let port = peer.address().port();
+        ask::<()>(at, &format!("TANDEM PEERS 127.0.0.1 {port} {id}"))?;
+    }
+    ask::<()>(b, "SET k 1")?;
+    wait_until_equal(&[a, b], EQUAL_TIMEOUT)?;
+    wait_for_archive(a, linked)?;
+    store.run(a, "backup --verify")?;
+    store.run(a, "backup")?;
+    let restored = Server::start(&[("server-id", "9")])?;
+    store.run(restored.instance(), "restore")?;
+    assert_eq!(ask::<u64>(restored.instance(), "GET k")?, 1);
+    Ok(())
+}

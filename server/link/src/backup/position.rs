@@ -104,6 +104,9 @@ pub struct Progress {
     /// Id of its archive. Archivers with the same store share it.
     #[serde(default)]
     pub archive: String,
+    /// The data set under which the store files it. Archivers of 0.1.0 omit it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_set: Option<String>,
     /// The records that the archive no longer needs from the log.
     pub position: Position,
     /// The period that it can restore.

@@ -134,14 +134,18 @@ impl Archived {
         periods.max_by_key(|period| period.latest_ms)
     }
 
-    /// Stores a report and removes the expired ones, or removes all.
+    /// Stores a report and removes the obsolete ones, or removes all.
     pub(crate) fn set(&self, instance: &Instance, progress: Option<&Progress>) -> Result<()> {
+        ensure!(
+            progress.is_none_or(|new| is_of_own_data_set(instance, new)),
+            "the id of the data set has changed, so the archive needs a new backup"
+        );
         let field = |one: &Progress| format!("{FIELD}{}", one.archive).into_bytes();
         let value = progress.map(serde_json::to_vec).transpose()?;
-        self.load(instance)?;
-        let mut ended = self.reports.lock().clone();
+        let mut ended = stored_reports(instance)?;
         ended.retain(|old| {
-            progress.is_none_or(|new| new.archive != old.archive && has_expired(instance, old))
+            let is_obsolete = has_expired(instance, old) || !is_of_own_data_set(instance, old);
+            progress.is_none_or(|new| new.archive != old.archive && is_obsolete)
         });
         let system = instance.store.open_stored(SYSTEM)?;
         let mut locked = system.lock_one(KEY, instance.clock.now())?;
@@ -213,20 +217,35 @@ impl Archived {
     }
 
     pub(crate) fn load(&self, instance: &Instance) -> Result<()> {
-        let Some(system) = instance.store.get(SYSTEM) else {
-            return Ok(());
-        };
-        let locked = system.lock_one(KEY, instance.clock.now())?;
-        let reports: Result<Vec<Progress>, _> = locked.read(|view| {
-            let draft = view.draft();
-            let fields = draft.elements(KEY, Kind::Hash);
-            fields
-                .map(|(_, value)| serde_json::from_slice(&value))
-                .collect()
-        })?;
-        *self.reports.lock() = reports?;
+        let mut reports = stored_reports(instance)?;
+        reports.retain(|one| is_of_own_data_set(instance, one));
+        *self.reports.lock() = reports;
         Ok(())
     }
+}
+
+fn stored_reports(instance: &Instance) -> Result<Vec<Progress>> {
+    let Some(system) = instance.store.get(SYSTEM) else {
+        return Ok(Vec::new());
+    };
+    let locked = system.lock_one(KEY, instance.clock.now())?;
+    let reports: Result<Vec<Progress>, _> = locked.read(|view| {
+        let draft = view.draft();
+        let fields = draft.elements(KEY, Kind::Hash);
+        fields
+            .map(|(_, value)| serde_json::from_slice(&value))
+            .collect()
+    })?;
+    Ok(reports?)
+}
+
+/// Whether tools would find the archive of a report under the present id of the data set. A master can get another id
+/// when it links to its first peer. The id of a sharded data set comes from its map, and does not change.
+fn is_of_own_data_set(instance: &Instance, report: &Progress) -> bool {
+    let Some(data_set) = &report.data_set else {
+        return true;
+    };
+    instance.shards.is_enabled() || *data_set == instance.meta().cluster_id
 }
 
 /// Returns the LSN from which one archive needs a database's log, or `None` if it cannot use any.
