@@ -15,6 +15,7 @@ pub mod commands;
 pub mod cores;
 pub mod disk;
 pub mod distance;
+pub mod documents;
 pub mod figures;
 pub mod host;
 pub mod instructions;

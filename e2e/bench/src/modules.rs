@@ -2,6 +2,7 @@
 
 use anyhow::Result;
 
+use super::documents;
 use super::load::Load;
 use super::request::{Order, Requests};
 use super::server::{Kind, Server};
@@ -14,13 +15,12 @@ const FILTERS: u64 = 100;
 const ITEMS: u64 = 1_000_000;
 
 /// Name, command, and how many different requests there are.
-const CASES: [(&str, &str, u64); 5] = [
+const CASES: [(&str, &str, u64); 4] = [
     (
         "JSON.GET of one member",
         "JSON.GET doc:### $.users[40].name",
         DOCUMENTS,
     ),
-    ("JSON.GET of the document", "JSON.GET doc:###", DOCUMENTS),
     (
         "JSON.SET of one member",
         "JSON.SET doc:### $.users[40].score 1~~~~",
@@ -60,8 +60,12 @@ fn start(settings: &Settings, kind: Kind) -> Result<Server> {
     Ok(server)
 }
 
-/// Measures each case at each pipeline depth.
+/// Measures whole documents, and then each case at each pipeline depth.
 pub fn run(settings: &Settings, table: &mut Table) -> Result<()> {
+    documents::run(settings, table)?;
+    if !CASES.iter().any(|case| settings.wants_row(case.0)) {
+        return Ok(());
+    }
     let servers = [
         start(settings, Kind::Kvrocks)?,
         start(settings, Kind::Tandem)?,

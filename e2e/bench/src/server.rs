@@ -284,15 +284,15 @@ impl Server {
         Ok(text.parse()?)
     }
 
-    /// Returns the size of the log: the append-only files of Redis, or the `log` directories of Tandem.
+    /// Returns the size of the log: the append-only files of Redis, the write-ahead log of Kvrocks, or the `log`
+    /// directories of Tandem.
     pub fn log_bytes(&self) -> Result<u64> {
-        let name = match self.kind {
-            Kind::Redis => "appendonlydir",
-            Kind::Kvrocks => bail!("the log of Kvrocks is not measured"),
-            Kind::Tandem => "log",
+        let is_log = |path: &Path| match self.kind {
+            Kind::Redis => path.iter().any(|part| part == "appendonlydir"),
+            Kind::Kvrocks => path.extension().is_some_and(|it| it == "log"),
+            Kind::Tandem => path.iter().any(|part| part == "log"),
         };
-        let data = self.directory.path().join("data");
-        directory_bytes(&data, &|path| path.iter().any(|part| part == name))
+        directory_bytes(&self.directory.path().join("data"), &is_log)
     }
 
     /// Returns the size of the tables of Tandem or Kvrocks, including unfinished ones.

@@ -46,7 +46,7 @@ pub enum Comparison {
     /// The rate of each kind of transfer with a network delay, beside that without. --rows selects among resync,
     /// duplication and move
     Distance(DistanceSettings),
-    /// JSON documents and Bloom filters, beside Kvrocks
+    /// JSON documents and Bloom filters, beside Kvrocks. `--rows Whole` selects the documents that are saved whole
     Modules {
         /// The Kvrocks server
         #[arg(long)]

@@ -73,7 +73,7 @@ fn run_group(
 }
 
 /// One server's figures in one round.
-struct Figures {
+pub(crate) struct Figures {
     rate: f64,
     cpu_us: f64,
 }
@@ -164,13 +164,14 @@ impl Group<'_> {
     }
 }
 
-fn add_round(row: &mut Row, measured: &[Figures]) {
+/// Adds the figures of the baseline and of Tandem, in that order.
+pub(crate) fn add_round(row: &mut Row, measured: &[Figures]) {
     row.pairs.push((measured[0].rate, measured[1].rate));
     row.cpu_us.push((measured[0].cpu_us, measured[1].cpu_us));
 }
 
 /// Runs a load, and returns its rate and the server's CPU time per command.
-fn measure(load: Load<'_>, server: &Server) -> Result<(LoadReport, Figures)> {
+pub(crate) fn measure(load: Load<'_>, server: &Server) -> Result<(LoadReport, Figures)> {
     let before = cpu_seconds(server.id())?;
     let report = server.serve(load)?;
     let used = cpu_seconds(server.id())? - before;
