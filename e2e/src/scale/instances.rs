@@ -291,6 +291,7 @@ impl Instances {
             contacts: Box::default(),
             conflicts: None,
             expects_late_writes: None,
+            writes_set_aside_ms: None,
             can_vote: true,
             neighbours: None,
             can_elect: false,

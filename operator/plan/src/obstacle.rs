@@ -48,6 +48,8 @@ pub enum ObstacleKind {
     CompactionStalled,
     /// Two instances have the same records, but different data. The resource stays ready.
     CopiesDiffer,
+    /// An instance has returned with writes to a partition that has moved. The resource stays ready.
+    WritesSetAside,
     /// The Secret of `spec.tls` is missing or invalid. The instances do not use it, so the resource stays ready.
     CertificateUnusable,
     /// The certificate should have been renewed by now. The resource stays ready.
@@ -92,6 +94,7 @@ impl ObstacleKind {
             Self::NoExternalAddress => ("Exposed", ConditionStatus::False, "NoAddress"),
             Self::CompactionStalled => ("Compacted", ConditionStatus::False, "Stalled"),
             Self::CopiesDiffer => ("CopiesEqual", ConditionStatus::False, "KeysDiffer"),
+            Self::WritesSetAside => ("WritesMerged", ConditionStatus::False, "PartitionMoved"),
             Self::AsyncByDefault => ("QuorumMode", ConditionStatus::False, "TooFewReplicas"),
         }
     }
@@ -115,6 +118,7 @@ impl ObstacleKind {
             | Self::CertificateUnusable
             | Self::CertificateExpiring
             | Self::AsyncByDefault
+            | Self::WritesSetAside
             | Self::CopiesDiffer => None,
         }
     }

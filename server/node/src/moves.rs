@@ -16,7 +16,7 @@ pub(crate) mod leave;
 mod room;
 pub(crate) mod sharing;
 
-use crate::base::machine::now;
+use crate::base::machine::{now, wall_ms};
 use crate::base::random::random_u64;
 use crate::base::tasks::Tasks;
 use crate::replication::shared::Shared;
@@ -31,7 +31,7 @@ use tandem_merge::{Origin, Stamp};
 use tandem_proto::Address;
 use tandem_proto::shards::{ArrivalPhase, Move, ShardStatus};
 use tandem_proto::status::LinkKind;
-use tandem_store::{Lsn, Place, Store, StoreError};
+use tandem_store::{Database, Lsn, Place, Store, StoreError};
 use tokio::task::block_in_place;
 
 /// Interval at which the marks are read while clients wait for a partition.
@@ -193,6 +193,9 @@ async fn remove_leftovers(server: Arc<Server>, shared: Arc<Shared>) {
             return Ok(());
         }
         server.await_commands(COMMANDS_TIMEOUT);
+        for database in &due {
+            set_late_writes_aside(&shared, database)?;
+        }
         let discarded = discard::run(&due);
         shared.restart_links();
         discarded
@@ -204,6 +207,27 @@ async fn remove_leftovers(server: Arc<Server>, shared: Arc<Shared>) {
             tracing::warn!(%error, "failed to remove a partition that has left, retrying");
         }
     }
+}
+
+/// Saves the writes to a moved partition that no other instance is known to have, and notes that for the status.
+fn set_late_writes_aside(shared: &Shared, database: &Database) -> Result<(), StoreError> {
+    let meta = shared.instance.meta();
+    let Some(passed) = discard::passed_on(shared, database, |it| meta.has_written(it)) else {
+        return Ok(());
+    };
+    let Some(aside) = database.set_aside(&passed)?.filter(|it| it.writes > 0) else {
+        return Ok(());
+    };
+    tracing::warn!(
+        partition = database.number,
+        writes = aside.writes,
+        file = %aside.file.display(),
+        "the partition has moved, and its new shard may lack these writes"
+    );
+    let noted = shared
+        .instance
+        .update(|meta| meta.writes_set_aside_ms = Some(wall_ms()));
+    noted.map_err(StoreError::io("note writes that were set aside"))
 }
 
 /// Returns the reply to `TANDEM SHARDS STATUS`, unless no majority gets the first map in time.

@@ -108,6 +108,9 @@ pub struct InstanceStatus {
     /// The setting of `TANDEM LATEWRITES`. Absent in older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expects_late_writes: Option<bool>,
+    /// Unix milliseconds at which it last set aside writes to a partition that had moved without them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writes_set_aside_ms: Option<u64>,
     /// Stored addresses of the other instances of its group and of its peers' groups. Absent in older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub neighbours: Option<BTreeMap<InstanceId, Address>>,

@@ -51,6 +51,7 @@ pub use open::OpenReport;
 pub use purge::Retention;
 pub use scrub::ScrubStage;
 pub use sending::Sending;
+pub use set_aside::SetAside;
 pub(crate) use upkeep::Upkeep;
 pub use view::LockedView;
 

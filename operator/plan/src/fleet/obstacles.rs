@@ -8,6 +8,8 @@ use crate::obstacle::{Obstacle, ObstacleKind};
 
 /// Maximum length of a condition's message in bytes. The CRD rejects a status with a longer one.
 const MESSAGE_MAX: usize = 4096;
+/// Time for which the status shows that writes were set aside.
+const SET_ASIDE_SHOWN_MS: u64 = 7 * 24 * 3_600_000;
 
 /// Adds a condition for each kind of obstacle. A resource with obstacles is not ready, and not writable if clients
 /// cannot reach a master.
@@ -18,6 +20,7 @@ pub(super) fn add_obstacles(
 ) -> Vec<Condition> {
     let mut reported = compaction_stalls(input);
     reported.extend(differing_copies(input));
+    reported.extend(writes_set_aside(input));
     reported.extend(sync_mode::obstacle(input.fleet));
     let mut obstacles: Vec<&Obstacle> = input.observed.obstacles.iter().chain(&reported).collect();
     obstacles.sort_by_key(|obstacle| (obstacle.kind, &obstacle.message));
@@ -92,6 +95,23 @@ fn differing_copies(input: &StatusInput<'_>) -> Vec<Obstacle> {
             kind: ObstacleKind::CopiesDiffer,
             message: format!(
                 "Keys differ between {name} and an instance that replicates from it. TANDEM STATUS on {name} names them."
+            ),
+            cuts_off: false,
+        })
+    });
+    found.collect()
+}
+
+/// Describes each instance that has lately returned with writes to a moved partition.
+fn writes_set_aside(input: &StatusInput<'_>) -> Vec<Obstacle> {
+    let instances = input.observed.instances.iter();
+    let found = instances.filter_map(|(name, seen)| {
+        let status = seen.last_status()?;
+        let age_ms = status.now_ms.saturating_sub(status.writes_set_aside_ms?);
+        (age_ms < SET_ASIDE_SHOWN_MS).then(|| Obstacle {
+            kind: ObstacleKind::WritesSetAside,
+            message: format!(
+                "A partition moved while {name} was stopped, and may lack its last writes. They are listed in db*/set-aside on its volume."
             ),
             cuts_off: false,
         })

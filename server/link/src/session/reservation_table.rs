@@ -312,6 +312,18 @@ impl ReservationTable {
         self.state.lock().all.retain_replicas(instance_ids);
     }
 
+    /// Returns the records of a database that every receiver has confirmed, among those that have confirmed any.
+    pub(crate) fn held_by_all(&self, database: u32) -> Frontier {
+        let state = self.state.lock();
+        let frontiers = state.all.iter().map(|(_, it)| it.frontier(database));
+        let mut known = frontiers.filter(|it| *it != Frontier::nothing());
+        let mut lowest = known.next().cloned().unwrap_or_default();
+        for frontier in known {
+            lowest.meet(frontier);
+        }
+        lowest
+    }
+
     /// Describes each reservation.
     pub fn status(&self, store: &Store, now: Now) -> Vec<ReservationStatus> {
         let describe = |(owner, one): (&Owner, &Reservation)| {

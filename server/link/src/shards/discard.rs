@@ -5,6 +5,7 @@ use super::group::Member;
 use super::layout::Layout;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tandem_merge::{Origin, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_store::{Database, SYSTEM, StoreError};
 
@@ -34,6 +35,36 @@ pub fn due(member: &dyn Member) -> Result<Vec<&Arc<Database>>, StoreError> {
     }
     member.refresh()?;
     Ok(due)
+}
+
+/// Returns the records of a copy that need not be saved, or `None` if that is true of all. `is_own` tells the origins
+/// under which this instance has written.
+///
+/// A move does not wait for an instance that a scale-down has stopped. If that was a primary in Async mode, it may
+/// return with acknowledged writes that the new shard lacks.
+pub fn passed_on(
+    member: &dyn Member,
+    database: &Database,
+    is_own: impl Fn(&Origin) -> bool,
+) -> Option<VersionVector> {
+    let layout = member.shards().layout()?;
+    let history = database.commit().history.clone();
+    if member.endpoint().quorum.is_member()
+        || layout.marks.has_left(&history, layout.assignment.shard)
+    {
+        return None;
+    }
+    let reported = member.endpoint().reservations.held_by_all(database.number);
+    let mut passed = VersionVector::new();
+    for (index, _) in history.vv.rows() {
+        let origin = history.origins.origin(index)?;
+        if is_own(&origin) && !history.ends.contains_key(&origin) {
+            passed.raise(index, reported.high(&origin));
+        } else {
+            passed.raise(index, history.vv.high(index));
+        }
+    }
+    (!history.vv.reached_by(&passed)).then_some(passed)
 }
 
 /// Removes the copies that are [`due`], once no command uses them. Afterwards, even after an error, the links have to

@@ -111,6 +111,12 @@ impl Marks {
         Handoff::latest(MoveMark::switches_in(history, self.cluster), history)
     }
 
+    /// Whether a history ends with a move from the shard `own` for which every master has written its last record.
+    pub(super) fn has_left(self, history: &History, own: u32) -> bool {
+        self.last_handoff(history)
+            .is_some_and(|it| it.to != own && it.is_complete())
+    }
+
     fn last_intent(self, history: &History) -> Option<Handoff> {
         Handoff::latest(MoveMark::intents_in(history, self.cluster), history)
     }

@@ -107,6 +107,9 @@ pub struct Meta {
     /// Whether a removed instance may still return with writes of an earlier primary.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub expects_late_writes: bool,
+    /// Unix milliseconds at which late writes to a moved partition were last set aside.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub writes_set_aside_ms: Option<u64>,
     /// Addresses of the instances of this group and of its peers' groups. Unlike a sibling, a neighbour is never waited for.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub neighbours: Vec<Neighbour>,
@@ -183,6 +186,13 @@ impl Meta {
             (_, Some(known)) => !known.contains(configured),
             (role, None) => role != StoredRole::Writer,
         }
+    }
+
+    /// Whether this instance was the primary of an origin's epoch. Closed origins may have been forgotten.
+    pub(crate) fn has_written(&self, origin: &Origin) -> bool {
+        let is_same = |server_id, epoch| origin.server_id == server_id && origin.epoch == epoch;
+        is_same(self.server_id, self.writer_epoch)
+            || self.lives.iter().any(|it| is_same(it.server_id, it.epoch))
     }
 
     /// Adds the last origin of this instance to the previous ones.

@@ -103,6 +103,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
             .map(|sibling| sibling.instance_id)
             .collect(),
         expects_late_writes: Some(meta.expects_late_writes),
+        writes_set_aside_ms: meta.writes_set_aside_ms,
         neighbours: Some(addresses_by_id(meta.neighbours)),
         hub: is_hub,
         memory_bytes: server.stats.memory_bytes.load(Ordering::Relaxed),

@@ -126,7 +126,7 @@ pub(crate) fn write_alone(primary: &Site, lines: &str) {
     assert_eq!(client.next_reply(), None);
 }
 
-fn set_aside(site: &Site) -> String {
+pub(crate) fn set_aside(site: &Site) -> String {
     let files = std::fs::read_dir(site.directory().join("db0/set-aside"));
     let read = |file: std::io::Result<std::fs::DirEntry>| std::fs::read_to_string(file?.path());
     let text = files.and_then(|files| files.map(read).collect());

@@ -7,6 +7,7 @@ mod duplication;
 mod encrypted;
 mod failures;
 mod growth;
+mod late_writes;
 mod messages;
 mod moves;
 mod nodes;

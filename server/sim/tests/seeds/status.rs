@@ -78,6 +78,7 @@ impl World {
             contacts: Box::default(),
             conflicts: None,
             expects_late_writes: None,
+            writes_set_aside_ms: None,
             can_vote: true,
             can_elect: instance.electing.is_some(),
             neighbours: instance.electing.is_some().then(|| {

@@ -29,9 +29,11 @@ impl Database {
         let mut upkeep = self.upkeep.lock();
         self.persist_log()?;
         let head = self.commit().head();
-        let Some(cut) = self.set_aside(kept)? else {
+        let Some(aside) = self.set_aside(kept)? else {
             return Ok(false);
         };
+        tracing::warn!(records = aside.writes, file = %aside.file.display(), "writes that no majority had are set aside");
+        let cut = aside.start;
         if self.cells.tree().refuses_keys() {
             return Ok(false);
         }

@@ -8,6 +8,7 @@ use crate::log::{Class, LogReader};
 use crate::lsn::Lsn;
 use std::fmt::Write as _;
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{CellId, Dot, Effect, EffectReader, NEVER, RecordHeader, VersionVector};
@@ -18,15 +19,27 @@ const FILES_MAX: usize = 100;
 /// Size after which a file omits further records.
 const FILE_BYTES_MAX: usize = 64 << 20;
 
+/// Records that were copied to a file.
+#[derive(Debug)]
+pub struct SetAside {
+    /// Position of the first.
+    pub(super) start: Lsn,
+    /// Number of those that changed data.
+    pub writes: u64,
+    /// The text file.
+    pub file: PathBuf,
+}
+
 impl Database {
-    /// Copies the log from the first record that `kept` does not cover. Returns the LSN of that record, or `None` if
-    /// the log has none.
-    pub(super) fn set_aside(&self, kept: &VersionVector) -> Result<Option<Lsn>, StoreError> {
+    /// Copies the records of the log that `kept` does not cover, if there are any.
+    pub fn set_aside(&self, kept: &VersionVector) -> Result<Option<SetAside>, StoreError> {
         let start = self.log.start_for(|vv| vv.reached_by(kept));
         let mut reader = LogReader::open(Arc::clone(&self.log), start.max(self.serve_from()))
             .map_err(ResyncError::ReadLog)?;
         let (origins, end) = (self.commit().history.origins.clone(), self.log.written());
-        let (mut cut, mut text, mut records) = (None, String::new(), 0);
+        let mut cut = None;
+        let mut text = String::new();
+        let mut writes = 0;
         while let Some(entry) = reader.next(end).map_err(ResyncError::ReadLog)? {
             if entry.class != Class::Record {
                 continue;
@@ -37,7 +50,7 @@ impl Database {
                 continue;
             }
             cut.get_or_insert(entry.start);
-            records += 1;
+            writes += u64::from(!effects.is_empty());
             if let Some(origin) = origins
                 .origin(origin)
                 .filter(|_| text.len() < FILE_BYTES_MAX)
@@ -50,14 +63,18 @@ impl Database {
                 }
             }
         }
-        if let Some(cut) = cut {
-            let name = format!("{cut:020}.txt");
-            self.keep_file(&name, &text)
-                .map_err(StoreError::io("set records aside"))?;
-            let file = self.directory.join(DIRECTORY).join(name);
-            tracing::warn!(records, file = %file.display(), "writes that no majority had are set aside");
-        }
-        Ok(cut)
+        let Some(start) = cut else {
+            return Ok(None);
+        };
+        let name = format!("{start:020}.txt");
+        self.keep_file(&name, &text)
+            .map_err(StoreError::io("set records aside"))?;
+        let file = self.directory.join(DIRECTORY).join(name);
+        Ok(Some(SetAside {
+            start,
+            writes,
+            file,
+        }))
     }
 
     fn keep_file(&self, name: &str, text: &str) -> io::Result<()> {

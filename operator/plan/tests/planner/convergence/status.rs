@@ -86,6 +86,7 @@ impl World {
             contacts: Box::default(),
             conflicts: None,
             expects_late_writes: None,
+            writes_set_aside_ms: None,
             can_vote: true,
             neighbours: None,
             can_elect: true,

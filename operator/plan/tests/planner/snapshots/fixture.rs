@@ -519,6 +519,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         can_vote: true,
         can_elect: false,
         expects_late_writes: None,
+        writes_set_aside_ms: None,
         quorum: fixture.votes.then(|| quorum(fixture.role, fixture.epoch)),
         archive: fixture.archive,
     }

@@ -348,6 +348,27 @@ instances:
 }
 
 #[test]
+fn writes_that_were_set_aside_have_a_condition_for_a_week() {
+    let yaml = "
+spec: {replicas: 0}
+claims: {a: {epoch: 1, instance: sm-a-0, age: 600000}}
+instances:
+  sm-a-0: {role: primary, epoch: 1, running: 600000, members: [1]}
+";
+    for (days, expected) in [(6, Some("PartitionMoved")), (7, None)] {
+        let plan = edited_plan_of(yaml, |observed| {
+            for seen in observed.instances.values_mut() {
+                let status = &mut seen.answer.as_mut().unwrap().status;
+                status.writes_set_aside_ms = Some(status.now_ms);
+                status.now_ms += days * 24 * 3_600_000;
+            }
+        });
+        let condition = plan.status.condition("WritesMerged");
+        assert_eq!(condition.map(|it| it.reason.as_str()), expected);
+    }
+}
+
+#[test]
 fn a_replica_that_stays_full_moves_if_its_primary_has_room_and_its_writes() {
     for (primary, full_ms, moves) in [
         ("volume: [25, 100], holds: {1: 9}", 600_000, true),
