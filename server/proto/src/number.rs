@@ -7,6 +7,8 @@
 //! float, plain decimals    parse_f64        plain        INCRBYFLOAT, HINCRBYFLOAT
 //! ```
 
+mod hexadecimal;
+
 /// Longest float that is parsed, in bytes (`MAX_LONG_DOUBLE_CHARS` in Redis).
 const FLOAT_BYTES_MAX: usize = 5 * 1024;
 /// Range in which [`shortest`] writes no exponent.
@@ -60,9 +62,16 @@ pub fn parse_cursor(text: &[u8]) -> Option<u64> {
 
 /// Parses a float like Redis (`strtod` without trailing text). Accepts `inf` and `infinity` in any case and with any
 /// sign. Rejects `nan`, overflow and underflow to zero.
-///
-/// NOTE: unlike `strtod`, it rejects hexadecimal floats.
 pub fn parse_f64(text: &[u8]) -> Option<f64> {
+    if text.len() > FLOAT_BYTES_MAX {
+        return None;
+    }
+    parse_decimal(text).or_else(|| hexadecimal::parse(text))
+}
+
+/// Parses a float like [`parse_f64`], but no hexadecimal one. Stored counters are read this way, because every instance
+/// computes their sums, and all releases must agree on them.
+pub fn parse_decimal(text: &[u8]) -> Option<f64> {
     if text.len() > FLOAT_BYTES_MAX {
         return None;
     }
@@ -191,6 +200,15 @@ mod tests {
             ("1e3", 1000.0),
             ("1E-2", 0.01),
             ("0e-999", 0.0),
+            ("0x10", 16.0),
+            ("-0X1.8P+3", -12.0),
+            ("+0x.8", 0.5),
+            ("0x0p+0", 0.0),
+            ("0x1.999999999999ap-4", 0.1),
+            ("0x1.00000000000008", 1.0),
+            ("0x1.000000000000080000001", 1.0 + f64::EPSILON),
+            ("0x1.fffffffffffffp1023", f64::MAX),
+            ("0x1.8p-1074", f64::from_bits(2)),
             ("inf", f64::INFINITY),
             ("+Infinity", f64::INFINITY),
             ("-INF", f64::NEG_INFINITY),
@@ -199,7 +217,25 @@ mod tests {
             assert_eq!(read, Some(value.to_bits()), "{text}");
         }
         for text in [
-            "", ".", "nan", "-NaN", " 1", "1 ", "1e", "1e400", "-1e400", "1e-400", "1,5", "x",
+            "",
+            ".",
+            "nan",
+            "-NaN",
+            " 1",
+            "1 ",
+            "1e",
+            "1e400",
+            "-1e400",
+            "1e-400",
+            "1,5",
+            "x",
+            "0x",
+            "0x.",
+            "0x1p",
+            "0x-1",
+            "0x1g",
+            "0x1p1024",
+            "0x1p-1075",
         ] {
             assert_eq!(parse_f64(text.as_bytes()), None, "{text:?}");
         }

@@ -235,7 +235,7 @@ pub(crate) fn parse_number(kind: Kind, value: &[u8]) -> Option<Number> {
     } else {
         value
     };
-    let float = |value| number::parse_f64(value).filter(|value| value.is_finite());
+    let float = |value| number::parse_decimal(value).filter(|value| value.is_finite());
     let int = number::parse_i64(value).map(Number::Int);
     int.or_else(|| float(value).map(Number::Float))
 }
