@@ -10,9 +10,28 @@ use crate::refusal::{Done, Refusal};
 use crate::string::string_at;
 use estimate::estimate;
 use register::register_and_rank;
-use tandem_merge::hyperloglog::{HyperLogLog, largest_registers};
+use tandem_merge::hyperloglog::{HyperLogLog, REGISTERS, largest_registers};
 use tandem_merge::{Draft, Patch};
 use tandem_proto::Reply;
+
+/// Estimates the number of distinct elements as PFCOUNT would, and stops reading soon after it reaches `limit`.
+pub(crate) fn estimate_distinct<'e>(
+    elements: impl Iterator<Item = &'e [u8]>,
+    limit: usize,
+) -> usize {
+    /// Number of elements after which another estimate is worth its cost.
+    const CHECK_INTERVAL: usize = 1024;
+    let mut registers = vec![0_u8; REGISTERS];
+    for (index, element) in elements.enumerate() {
+        let is_check_due = index >= limit && index.is_multiple_of(CHECK_INTERVAL);
+        if is_check_due && estimate(&registers) as usize >= limit {
+            return limit;
+        }
+        let (register, rank) = register_and_rank(element);
+        registers[register] = registers[register].max(rank);
+    }
+    limit.min(estimate(&registers) as usize)
+}
 
 /// Reads the HyperLogLog at a key. Fails for any other value.
 fn read<'d>(draft: &'d Draft<'_>, key: &[u8]) -> Result<Option<HyperLogLog<'d>>, Refusal> {

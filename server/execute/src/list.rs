@@ -1,10 +1,11 @@
-//! Lists: elements in order, from the head to the tail. Pushing, popping and moving are in
-//! `list/ends.rs`, searching in `list/search.rs`.
+//! Lists: elements in order, from the head to the tail. Pushing and popping are in
+//! `list/ends.rs`, moving in `list/transfer.rs`, searching in `list/search.rs`.
 
 pub(crate) mod commands;
 pub(crate) mod ends;
 pub(crate) mod fast;
 pub(crate) mod search;
+mod transfer;
 
 use crate::argument::integer;
 use crate::collection::{holds, indexes};

@@ -25,6 +25,7 @@ pub fn time_limit(spec: &CommandSpec, args: &[&[u8]]) -> Option<Duration> {
     let text = match spec.id {
         CommandId::XRead | CommandId::XReadGroup => return stream::time_limit(args),
         CommandId::BZMPop | CommandId::BLMPop => args.get(1),
+        CommandId::BLMoveM => args.get(5),
         _ => args.last(),
     };
     parse(text?).ok()?
@@ -39,6 +40,7 @@ pub fn with_time_limit(
     let at = match spec.id {
         CommandId::XRead | CommandId::XReadGroup => return stream::with_time_limit(args, limit),
         CommandId::BZMPop | CommandId::BLMPop => 1,
+        CommandId::BLMoveM => 5,
         _ => args.len() - 1,
     };
     let (mut args, ms) = (args.to_vec(), limit.map_or(0, |it| it.as_millis() + 1));

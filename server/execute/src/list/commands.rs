@@ -1,6 +1,6 @@
 //! Dispatch table of the commands on lists.
 
-use super::{ends, search};
+use super::{ends, search, transfer};
 use crate::collection;
 use crate::env::Env;
 use crate::multi_pop::End;
@@ -23,7 +23,10 @@ pub(crate) fn run(
         Id::LMPop | Id::BLMPop => ends::lmpop(id, args, draft, reply),
         Id::BLPop => ends::blpop(args, End::First, draft, reply),
         Id::BRPop => ends::blpop(args, End::Last, draft, reply),
-        Id::LMove | Id::BLMove | Id::RPopLPush | Id::BRPopLPush => ends::lmove(args, draft, reply),
+        Id::LMove | Id::BLMove | Id::RPopLPush | Id::BRPopLPush => {
+            transfer::lmove(args, draft, reply)
+        }
+        Id::LMoveM | Id::BLMoveM => transfer::lmovem(id, args, draft, reply),
         Id::LLen => collection::length(Kind::List, args, draft, reply),
         Id::LIndex => super::lindex(args, draft, reply),
         Id::LRange => super::lrange(args, draft, reply),

@@ -1,4 +1,4 @@
-//! Commands on the ends of lists: LPUSH, LPOP, LMPOP and LMOVE, with their right-hand and blocking variants.
+//! Commands on the ends of lists: LPUSH, LPOP and LMPOP, with their right-hand and blocking variants.
 
 use super::is_list;
 use crate::argument::{POSITIVE, integer_from};
@@ -9,9 +9,9 @@ use tandem_merge::{Draft, Kind, Side};
 use tandem_proto::{CommandId, Reply};
 
 /// Names of the ends.
-const ENDS: [&str; 2] = ["left", "right"];
+pub(super) const ENDS: [&str; 2] = ["left", "right"];
 
-fn side(end: End) -> Side {
+pub(super) fn side(end: End) -> Side {
     match end {
         End::First => Side::Left,
         End::Last => Side::Right,
@@ -40,7 +40,7 @@ pub(crate) fn push(
 }
 
 /// Removes up to `count` elements from an end, and returns them in the order of removal.
-fn take(key: &[u8], end: End, count: usize, draft: &mut Draft<'_>) -> Vec<Vec<u8>> {
+pub(super) fn take(key: &[u8], end: End, count: usize, draft: &mut Draft<'_>) -> Vec<Vec<u8>> {
     let elements = draft.by_position(key);
     let size = elements.len();
     let range = match end {
@@ -58,7 +58,7 @@ fn take(key: &[u8], end: End, count: usize, draft: &mut Draft<'_>) -> Vec<Vec<u8
     taken
 }
 
-fn answer_elements(elements: &[Vec<u8>], reply: &mut Reply<'_>) {
+pub(super) fn answer_elements(elements: &[Vec<u8>], reply: &mut Reply<'_>) {
     reply.array(elements.len());
     for element in elements {
         reply.bulk(element);
@@ -130,39 +130,6 @@ pub(crate) fn blpop(
     reply.bulk(key);
     for element in take(key, end, 1, draft) {
         reply.bulk(&element);
-    }
-    Ok(())
-}
-
-/// `LMOVE source destination LEFT | RIGHT LEFT | RIGHT` and `RPOPLPUSH source destination`, and their blocking variants
-/// with a final timeout.
-pub(crate) fn lmove(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let (ends, limit) = match args[3..] {
-        [] => ([End::Last, End::First], None),
-        [limit] => ([End::Last, End::First], Some(limit)),
-        [from, to, ref limit @ ..] => (
-            [End::parse(from, ENDS)?, End::parse(to, ENDS)?],
-            limit.first().copied(),
-        ),
-    };
-    if let Some(limit) = limit {
-        time_limit::parse(limit)?;
-    }
-    let (source, target) = (args[1], args[2]);
-    if !is_list(draft, source)? {
-        reply.null();
-        return Ok(());
-    }
-    is_list(draft, target)?;
-    // A list that rotates its only element is empty in between, but keeps its expiry.
-    let is_emptied = source == target && draft.by_position(source).len() == 1;
-    let deadline = is_emptied.then(|| draft.deadline(source)).flatten();
-    for element in take(source, ends[0], 1, draft) {
-        draft.push(target, side(ends[1]), &element);
-        reply.bulk(&element);
-    }
-    if let Some(deadline) = deadline {
-        draft.expire(target, deadline);
     }
     Ok(())
 }

@@ -1,8 +1,9 @@
-//! SINTER, SUNION, SDIFF, their STORE forms and SINTERCARD.
+//! SINTER, SUNION, SDIFF, and their STORE and CARD forms.
 
 use super::{has_member, is_set};
 use crate::argument::{NUMKEYS, integer_from, is, or_unlimited};
 use crate::collection::is_intset;
+use crate::hyperloglog::estimate_distinct;
 use crate::refusal::{Done, Refusal};
 use std::collections::HashSet;
 use tandem_merge::{Draft, Kind};
@@ -57,25 +58,41 @@ pub(crate) fn store(
     Ok(())
 }
 
-/// `SINTERCARD numkeys key [key ...] [LIMIT limit]`
-pub(crate) fn sintercard(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
+/// `SINTERCARD | SDIFFCARD numkeys key [key ...] [LIMIT limit]`, and `SUNIONCARD`, which also has `APPROX`.
+pub(crate) fn count(
+    operation: SetOperation,
+    args: &[&[u8]],
+    draft: &Draft<'_>,
+    reply: &mut Reply<'_>,
+) -> Done {
     let count = integer_from(1, args[1], NUMKEYS)?;
-    let (keys, options) = args[2..].split_at_checked(count).ok_or(Refusal::Message(
+    let (keys, mut options) = args[2..].split_at_checked(count).ok_or(Refusal::Message(
         "Number of keys can't be greater than number of args",
     ))?;
-    // 0 stands for no limit.
-    let (mut limit, mut options) = (0, options);
-    while let [name, value, rest @ ..] = options
-        && is(name, "limit")
-    {
-        limit = integer_from(0, value, "LIMIT can't be negative")?;
-        options = rest;
-    }
-    if !options.is_empty() {
-        return Err(Refusal::Syntax);
+    let mut limit = usize::MAX;
+    let mut is_approximate = false;
+    while !options.is_empty() {
+        match options {
+            [name, value, rest @ ..] if is(name, "limit") => {
+                limit = or_unlimited(integer_from(0, value, "LIMIT can't be negative")?);
+                options = rest;
+            }
+            [name, rest @ ..] if is(name, "approx") && operation == SetOperation::Union => {
+                is_approximate = true;
+                options = rest;
+            }
+            _ => return Err(Refusal::Syntax),
+        }
     }
     check_types(keys, draft)?;
-    let count = intersection(keys, draft).take(or_unlimited(limit)).count();
+    let count = match operation {
+        SetOperation::Intersection => intersection(keys, draft).take(limit).count(),
+        SetOperation::Union if is_approximate => {
+            estimate_distinct(concatenation(keys, draft), limit)
+        }
+        SetOperation::Union => union(keys, draft).take(limit).count(),
+        SetOperation::Difference => difference(keys, draft).take(limit).count(),
+    };
     reply.integer(count as i64);
     Ok(())
 }
@@ -92,19 +109,27 @@ fn members<'d>(
     check_types(keys, draft)?;
     Ok(match operation {
         SetOperation::Intersection => intersection(keys, draft).collect(),
-        SetOperation::Union => {
-            let mut seen = HashSet::new();
-            let all = keys.iter().flat_map(|key| draft.elements(key, Kind::Set));
-            let members = all.map(|(member, _)| member);
-            members.filter(|member| seen.insert(*member)).collect()
-        }
-        SetOperation::Difference => {
-            let has = |member: &[u8]| keys[1..].iter().any(|key| has_member(draft, key, member));
-            let first = draft.elements(keys[0], Kind::Set);
-            let members = first.map(|(member, _)| member);
-            members.filter(|member| !has(member)).collect()
-        }
+        SetOperation::Union => union(keys, draft).collect(),
+        SetOperation::Difference => difference(keys, draft).collect(),
     })
+}
+
+/// Returns the members of one set after the other, with repetitions.
+fn concatenation<'d>(keys: &[&[u8]], draft: &'d Draft<'_>) -> impl Iterator<Item = &'d [u8]> {
+    let elements = keys
+        .iter()
+        .flat_map(move |key| draft.elements(key, Kind::Set));
+    elements.map(|(member, _)| member)
+}
+
+fn union<'d>(keys: &[&[u8]], draft: &'d Draft<'_>) -> impl Iterator<Item = &'d [u8]> {
+    let mut seen = HashSet::new();
+    concatenation(keys, draft).filter(move |member| seen.insert(*member))
+}
+
+fn difference<'d>(keys: &[&[u8]], draft: &'d Draft<'_>) -> impl Iterator<Item = &'d [u8]> {
+    let first = concatenation(&keys[..1], draft);
+    first.filter(move |member| !keys[1..].iter().any(|key| has_member(draft, key, member)))
 }
 
 /// Returns the intersection, by looking up each member of the smallest set in the others.

@@ -32,7 +32,9 @@ pub(crate) fn run(
         CommandId::SInterStore => algebra::store(Intersection, args, draft, reply),
         CommandId::SUnionStore => algebra::store(Union, args, draft, reply),
         CommandId::SDiffStore => algebra::store(Difference, args, draft, reply),
-        CommandId::SInterCard => algebra::sintercard(args, draft, reply),
+        CommandId::SInterCard => algebra::count(Intersection, args, draft, reply),
+        CommandId::SUnionCard => algebra::count(Union, args, draft, reply),
+        CommandId::SDiffCard => algebra::count(Difference, args, draft, reply),
         CommandId::SScan => scan::scan(&SET, args, draft, reply),
         _ => return None,
     })

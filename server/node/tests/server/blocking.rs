@@ -492,3 +492,21 @@ fn a_blocked_client_is_disconnected_when_its_input_reaches_the_limit() {
     site.wait_for_blocked(0);
     writer.expect(&[("RPUSH q job", "1"), ("LLEN q", "1")]);
 }
+
+#[test]
+fn a_move_of_an_exact_count_waits_until_the_list_is_long_enough() {
+    let site = Site::start(&[]);
+    let [mut large, mut small, mut writer] = [(); 3].map(|()| site.client());
+    large.ask_line("BLMOVEM l m LEFT RIGHT 0 EXACTLY 3 BULK");
+    site.wait_for_blocked(1);
+    small.ask_line("BLMOVEM l m LEFT RIGHT 0 COUNT 5 BULK");
+    site.wait_for_blocked(2);
+    writer.line("RPUSH l a b");
+    assert_eq!(small.next_line(), "[a b]");
+    writer.line("RPUSH l c e");
+    small.ask_line("BLMOVEM l m LEFT RIGHT 0.01 EXACTLY 3 BULK");
+    assert_eq!(small.reply_bytes(), b"*-1\r\n");
+    writer.line("LINSERT l AFTER c d");
+    assert_eq!(large.next_line(), "[c d e]");
+    writer.expect(&[("LRANGE m 0 -1", "[a b c d e]")]);
+}

@@ -20,6 +20,7 @@ const LASTING_PATTERNS: &[&str] = &[
     "LREM list3 O F",
     "LSET list3 O F",
     "LMOVE list3 list3 LEFT RIGHT",
+    "LMOVEM list700 list3 LEFT LEFT COUNT 3 OBO",
     "LTRIM list700 2 -3",
     "HSET hash3 F V",
     "HINCRBY hash700 F O",

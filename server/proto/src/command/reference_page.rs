@@ -27,8 +27,8 @@ const REDIS: &[(&str, &str)] = &[
     ),
     (
         "Sets",
-        "sadd scard sdiff sdiffstore sinter sintercard sinterstore sismember smembers smismember \
-         smove spop srandmember srem sscan sunion sunionstore",
+        "sadd scard sdiff sdiffcard sdiffstore sinter sintercard sinterstore sismember smembers smismember \
+         smove spop srandmember srem sscan sunion sunioncard sunionstore",
     ),
     (
         "Sorted sets",
@@ -44,7 +44,7 @@ const REDIS: &[(&str, &str)] = &[
     ),
     (
         "Lists",
-        "blmove blmpop blpop brpop brpoplpush lindex linsert llen lmove lmpop lpop lpos lpush \
+        "blmove blmovem blmpop blpop brpop brpoplpush lindex linsert llen lmove lmovem lmpop lpop lpos lpush \
          lpushx lrange lrem lset ltrim rpop rpoplpush rpush rpushx",
     ),
     (

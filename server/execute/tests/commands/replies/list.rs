@@ -101,3 +101,10 @@ fn insertions_at_one_position_are_limited_only_with_several_masters() {
         );
     }
 }
+
+/// The commands are from Redis 8.10, so the comparison with Redis 8.8 omits this file.
+#[test]
+fn several_elements_move_at_once() {
+    let (commands, _) = run_cases(include_str!("../../cases/list_moves.txt"));
+    assert!(commands > 60, "{commands} commands");
+}

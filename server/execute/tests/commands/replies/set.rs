@@ -63,3 +63,40 @@ fn the_encoding_is_the_one_that_redis_would_choose() {
         assert!(reply.ends_with(encoding), "{line}: {reply}");
     }
 }
+
+#[test]
+fn unions_and_differences_are_counted() {
+    let wrong_type = "-WRONGTYPE Operation against a key holding the wrong kind of value";
+    Site::new().check(&[
+        ("SADD s a b c", ":3"),
+        ("SADD t c d", ":2"),
+        ("SUNIONCARD 3 s none t", ":4"),
+        ("SUNIONCARD 2 s t LIMIT 3", ":3"),
+        ("SUNIONCARD 2 s t LIMIT 0 APPROX", ":4"),
+        ("SUNIONCARD 1 none APPROX", ":0"),
+        ("SUNIONCARD 1 s LIMIT", "-ERR syntax error"),
+        ("SDIFFCARD 3 s none t", ":2"),
+        ("SDIFFCARD 2 s t LIMIT 1", ":1"),
+        ("SDIFFCARD 2 s s", ":0"),
+        ("SDIFFCARD 2 s t APPROX", "-ERR syntax error"),
+        ("SET text v", "+OK"),
+        ("SUNIONCARD 2 s text LIMIT 1", wrong_type),
+        ("SDIFFCARD 2 none text", wrong_type),
+    ]);
+}
+
+#[test]
+fn an_approximate_union_counts_as_a_hyperloglog_does() {
+    let mut site = Site::new();
+    for (key, numbers) in [("s", 0..1500), ("t", 1000..2500)] {
+        let members: Vec<String> = numbers.map(|number: u32| number.to_string()).collect();
+        site.run(&format!("SADD {key} {}", members.join(" ")));
+        site.run(&format!("PFADD log {}", members.join(" ")));
+    }
+    let estimate = shown(&site.run("PFCOUNT log"));
+    site.check(&[
+        ("SUNIONCARD 2 s t", ":2500"),
+        ("SUNIONCARD 2 s t APPROX", &estimate),
+        ("SUNIONCARD 2 s t APPROX LIMIT 700", ":700"),
+    ]);
+}

@@ -25,7 +25,7 @@ fn takes(access: Access) -> bool {
 impl<'k> Ran<'_, 'k> {
     /// Returns the events in order. `before` is the earlier state of the keys.
     pub fn events(&self, before: &KeyStates, view: &impl View) -> Vec<KeyEvent<'k>> {
-        use CommandId::{BLMove, BRPopLPush, LMove, RPopLPush};
+        use CommandId::{BLMove, BLMoveM, BRPopLPush, LMove, LMoveM, RPopLPush};
         let mut events = Vec::new();
         let mut happened = |event, key| {
             events.push(KeyEvent {
@@ -51,7 +51,10 @@ impl<'k> Ran<'_, 'k> {
             keys.retain(|(_, _, before)| before.exists);
             keys.truncate(1);
         }
-        if matches!(self.spec.id, LMove | BLMove | RPopLPush | BRPopLPush) {
+        if matches!(
+            self.spec.id,
+            LMove | BLMove | LMoveM | BLMoveM | RPopLPush | BRPopLPush
+        ) {
             keys.reverse();
         }
         for (key, access, before) in keys {
@@ -239,9 +242,9 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         Id::BRPop => "rpop",
         Id::LMPop => pop(after_keys(1)),
         Id::BLMPop => pop(after_keys(2)),
-        Id::LMove | Id::BLMove if takes(access) => pop(3),
-        Id::LMove | Id::BLMove if is_left(4) => "lpush",
-        Id::LMove | Id::BLMove | Id::RPushX => "rpush",
+        Id::LMove | Id::BLMove | Id::LMoveM | Id::BLMoveM if takes(access) => pop(3),
+        Id::LMove | Id::BLMove | Id::LMoveM | Id::BLMoveM if is_left(4) => "lpush",
+        Id::LMove | Id::BLMove | Id::LMoveM | Id::BLMoveM | Id::RPushX => "rpush",
         Id::RPopLPush | Id::BRPopLPush if takes(access) => "rpop",
         Id::RPopLPush | Id::BRPopLPush | Id::LPushX => "lpush",
         Id::SMove if takes(access) => "srem",

@@ -42,6 +42,11 @@ macro_rules! list_commands {
             "6.2.0" "O(1)"
             "source destination (LEFT | RIGHT) (LEFT | RIGHT)"
             "Moves an element from an end of a list to an end of another one.",
+        LMoveM "lmovem" -5 [WRITE DENYOOM] [at(1, Take), at(2, Insert)]
+            Data ShowsData []
+            "8.10.0" "O(N) for N elements moved"
+            "source destination (LEFT | RIGHT) (LEFT | RIGHT) [(COUNT count | EXACTLY count) (OBO | BULK)]"
+            "Moves several elements from an end of a list to an end of another one.",
         RPopLPush "rpoplpush" 3 [WRITE DENYOOM] [at(1, Take), at(2, Insert)]
             Data ShowsData []
             "1.2.0" "O(1)"
@@ -67,6 +72,11 @@ macro_rules! list_commands {
             "6.2.0" "O(1)"
             "source destination (LEFT | RIGHT) (LEFT | RIGHT) timeout"
             "Moves an element from one list to another, or waits until there is one.",
+        BLMoveM "blmovem" -6 [WRITE DENYOOM BLOCKING] [at(1, Take), at(2, Insert)]
+            Data ShowsData []
+            "8.10.0" "O(N) for N elements moved"
+            "source destination (LEFT | RIGHT) (LEFT | RIGHT) timeout [(COUNT count | EXACTLY count) (OBO | BULK)]"
+            "Moves several elements from one list to another, or waits until there are enough.",
         BRPopLPush "brpoplpush" 4 [WRITE DENYOOM NOSCRIPT BLOCKING] [at(1, Take), at(2, Insert)]
             Data ShowsData []
             "2.2.0" "O(1)"

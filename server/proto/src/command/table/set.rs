@@ -67,6 +67,11 @@ macro_rules! set_commands {
             "1.0.0" "O(N) for N members in all sets"
             "key..."
             "Returns the members that any of several sets has.",
+        SUnionCard "sunioncard" -3 [READONLY] [counted(1, Read)]
+            Data ShowsData []
+            "8.10.0" "O(N) for N members in all sets"
+            "numkeys key... [APPROX] [LIMIT limit]"
+            "Counts or estimates the members that any of several sets has.",
         SUnionStore "sunionstore" -3 [WRITE DENYOOM] [at(1, Replace), from(2, Read)]
             Data ShowsData []
             "1.0.0" "O(N) for N members in all sets"
@@ -77,6 +82,11 @@ macro_rules! set_commands {
             "1.0.0" "O(N * M) for M sets, the first of N members"
             "key..."
             "Returns the members of the first set that no other set has.",
+        SDiffCard "sdiffcard" -3 [READONLY] [counted(1, Read)]
+            Data ShowsData []
+            "8.10.0" "O(N * M) for M sets, the first of N members"
+            "numkeys key... [LIMIT limit]"
+            "Counts the members of the first set that no other set has.",
         SDiffStore "sdiffstore" -3 [WRITE DENYOOM] [at(1, Replace), from(2, Read)]
             Data ShowsData []
             "1.0.0" "O(N * M) for M sets, the first of N members"
