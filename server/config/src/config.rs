@@ -85,6 +85,10 @@ pub struct Config {
     pub tracking_table_max_keys: usize,
     /// Most entries in one step of trimming a stream with `~`; 0 for no limit.
     pub stream_node_max_entries: usize,
+    /// Most bytes in such a step, if it has several entries; 0 for no limit.
+    pub stream_node_max_bytes: u64,
+    /// Whether replies always have the fields of Redis 8 that older clients refuse.
+    pub extended_replies: bool,
 
     /// Data directory.
     pub dir: PathBuf,
@@ -315,6 +319,8 @@ impl Default for Config {
             client_output_buffer_limit: OutputBufferLimits::default(),
             tracking_table_max_keys: 1_000_000,
             stream_node_max_entries: 100,
+            stream_node_max_bytes: 4096,
+            extended_replies: false,
             dir: PathBuf::from("./tandem-data"),
             databases: 16,
             maxmemory: 0,

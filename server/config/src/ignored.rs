@@ -202,7 +202,6 @@ static GROUPS: &[Group] = &[
             ("zset-max-ziplist-entries", "128"),
             ("zset-max-ziplist-value", "64"),
             ("hll-sparse-max-bytes", "3000"),
-            ("stream-node-max-bytes", "4096"),
         ],
         "list-max-ziplist-entries list-max-ziplist-value array-slice-size array-sparse-kmax \
          array-sparse-kmin semi-ordered-set-bucket-size",

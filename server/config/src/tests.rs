@@ -303,7 +303,7 @@ fn unusual() -> Config {
         conflict-journal-entries 5\nconflict-journal-values no\n\
         write-throttling 1K*delay*5\nwrite-throttling-by-size 1K*delay*5\nread-throttling 1K*delay*5\n\
         aclfile u\nacllog-max-len 1\nacl-pubsub-default allchannels\ntracking-table-max-keys 0\n\
-        stream-node-max-entries 7\nrepl-backlog-size 1mb\n\
+        stream-node-max-entries 7\nstream-node-max-bytes 1kb\nextended-replies yes\nrepl-backlog-size 1mb\n\
         unixsocket s\nunixsocketperm 770\ndaemonize yes\nsupervised auto\npidfile p\nmasteruser u\nsync-window-size 1\n\
         external-port-offset 10\nexternal-address a.example 1 2 3\n\
         rw-port 9124\nsentinel-port 9123\nsentinel-master-name m\nmetrics-port 9121\nmetrics-bind 10.0.0.2\n\

@@ -11,6 +11,10 @@ pub struct Style {
     pub is_script: bool,
     /// Most entries in one step of trimming with `~` (`stream-node-max-entries`); 0 for no limit.
     pub trim_step: usize,
+    /// Most bytes in such a step (`stream-node-max-bytes`); 0 for no limit.
+    pub trim_step_bytes: usize,
+    /// Whether replies always have the fields that older clients refuse (`extended-replies`).
+    pub has_extended_replies: bool,
 }
 
 impl Style {
@@ -18,6 +22,8 @@ impl Style {
     pub const USUAL: Self = Self {
         is_script: false,
         trim_step: 100,
+        trim_step_bytes: 4096,
+        has_extended_replies: false,
     };
 }
 

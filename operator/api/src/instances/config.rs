@@ -122,7 +122,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 49] = [
+pub const LIVE_KEYS: [LiveKey; 51] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -140,6 +140,7 @@ pub const LIVE_KEYS: [LiveKey; 49] = [
     live("commandlog-large-reply-max-len", "128"),
     live("expire-logs-days", "7"),
     live("expire-logs-nums", "10"),
+    live("extended-replies", "no"),
     live("hz", "10"),
     live("latency-monitor-threshold", "0"),
     live("max-clock-skew", "10"),
@@ -175,6 +176,7 @@ pub const LIVE_KEYS: [LiveKey; 49] = [
         "commandlog-slow-execution-max-len",
         "128",
     ),
+    live("stream-node-max-bytes", "4096"),
     live("stream-node-max-entries", "100"),
     live("sync-window-bytes", "67108864"),
     live("sync-window-size", "9000"),

@@ -151,6 +151,13 @@ pub(super) static KEYS: &[Key] = &[
         |c| show::output_limits(&c.client_output_buffer_limit)
     ),
     key!(
+        "extended-replies",
+        AtRunTime,
+        One,
+        |c, v| c.extended_replies = value::flag(v)?,
+        |c| show::yes_no(c.extended_replies)
+    ),
+    key!(
         "tracking-table-max-keys",
         AtRunTime,
         One,

@@ -14,6 +14,13 @@ pub(super) static KEYS: &[Key] = &[
         |c| c.stream_node_max_entries.to_string()
     ),
     key!(
+        "stream-node-max-bytes",
+        AtRunTime,
+        One,
+        |c, v| c.stream_node_max_bytes = value::size(v, 0..=i64::MAX as u64)?,
+        |c| c.stream_node_max_bytes.to_string()
+    ),
+    key!(
         "dir" | "db-path",
         AtStart,
         One,

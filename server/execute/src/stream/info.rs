@@ -116,10 +116,12 @@ fn progress(stream: &Stream<'_>, state: &State, group: &Group, reply: &mut Reply
     maybe_number("lag", lag(stream, state, group), reply);
 }
 
-/// Whether a stream has used idempotent producers or XNACK. Only then does XINFO STREAM have their fields, because
-/// older clients refuse fields that they do not know.
+/// Whether XINFO STREAM has the fields for idempotent producers and XNACK. By default it has them only for a stream
+/// that has used one of these, because older clients refuse fields that they do not know.
 fn is_extended(stream: &Stream<'_>, env: &Env<'_>) -> bool {
-    stream.format(env.wall_ms) == Format::Extended || stream.tally() != Tally::default()
+    env.style.has_extended_replies
+        || stream.format(env.wall_ms) == Format::Extended
+        || stream.tally() != Tally::default()
 }
 
 /// Starts either form of XINFO STREAM with the fields that both have. `more` is the number of the others.

@@ -6,7 +6,7 @@ use super::layout::{Name, id_in};
 use super::removal::{Policy, Removal};
 use super::state::State;
 use super::view::Stream;
-use crate::argument::integer;
+use crate::argument::{integer, or_unlimited};
 use crate::env::Style;
 use crate::refusal::{Done, Refusal};
 use std::ops::Range;
@@ -15,8 +15,6 @@ use tandem_proto::Reply;
 
 /// Default of LIMIT with `~`, in steps.
 const STEPS_MAX: usize = 100;
-/// Most bytes in a step of several entries, the default of `stream-node-max-bytes` in Redis.
-const STEP_BYTES_MAX: usize = 4096;
 
 /// The entries to keep.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,11 +151,7 @@ impl Trim {
         });
         let mut count_max = excess.min(self.limit.unwrap_or(default));
         if self.is_approximate && self.policy == Policy::default() && count_max < total {
-            // Redis removes whole nodes, and applications expect the same lengths. Steps are counted from the first
-            // entry ever.
-            let step = step_of(stream, entries.clone(), style);
-            let gone = (state.added as usize).saturating_sub(entries.len());
-            count_max = count_max.saturating_sub((gone % step + count_max) % step);
+            count_max = whole_steps(stream, state, entries, count_max, style);
         }
         let mut removal = Removal::new(stream, self.policy);
         let id_max = removal.id_max();
@@ -177,16 +171,36 @@ impl Trim {
     }
 }
 
-/// Returns the number of entries in a step of `~`. Large entries make it smaller, so that few bytes stay in excess.
-fn step_of(stream: &Stream<'_>, entries: Range<usize>, style: Style) -> usize {
-    let first = stream.range(entries).next();
-    let fitting = STEP_BYTES_MAX / first.map_or(1, |(_, value)| value.len().max(1));
-    let most = if style.trim_step == 0 {
-        fitting
-    } else {
-        style.trim_step
-    };
-    most.min(fitting).max(1)
+/// Rounds a number of the oldest entries down to whole steps of `~`.
+///
+/// Redis removes whole nodes, and applications expect similar lengths. Like a node, a step ends after a number of
+/// entries, counted from the first entry ever, and before the entry that would make it too large.
+fn whole_steps(
+    stream: &Stream<'_>,
+    state: &State,
+    entries: Range<usize>,
+    count: usize,
+    style: Style,
+) -> usize {
+    let step = or_unlimited(style.trim_step);
+    let gone = (state.added as usize).saturating_sub(entries.len());
+    let aligned = count.saturating_sub((gone % step).saturating_add(count) % step);
+    if aligned == count || style.trim_step_bytes == 0 {
+        return aligned;
+    }
+    let rest = stream.range(entries.start + aligned..entries.end);
+    // The entry that XADD is adding is not stored yet.
+    let sizes = rest.map(|(_, value)| value.len()).chain([0]);
+    let mut rounded = aligned;
+    let mut step_bytes = 0;
+    for (index, bytes) in (aligned..=count).zip(sizes) {
+        step_bytes += bytes;
+        if step_bytes >= style.trim_step_bytes {
+            rounded = index;
+            step_bytes = bytes;
+        }
+    }
+    rounded
 }
 
 /// `XTRIM key (MAXLEN | MINID) [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]`

@@ -206,9 +206,9 @@ impl Server {
         self.tuning.clients_max.load(Ordering::Relaxed)
     }
 
-    /// Returns `stream-node-max-entries`.
-    pub fn trim_step(&self) -> usize {
-        self.tuning.trim_step.load(Ordering::Relaxed)
+    /// Returns the configured style of a client's command.
+    pub fn style(&self) -> tandem_execute::Style {
+        self.tuning.style.get()
     }
 
     /// Returns the limits for ordinary clients and for clients with subscriptions.
@@ -460,9 +460,7 @@ impl Server {
         self.latency.set_threshold(config.latency_monitor_threshold);
         let classes = config.notify_keyspace_events;
         self.frontend.notifier.set_classes(classes);
-        tuning
-            .trim_step
-            .store(config.stream_node_max_entries, Ordering::Relaxed);
+        tuning.style.set(&config);
         let output = config.client_output_buffer_limit;
         let client_max = memory::client_bytes(memory::total_bytes(config.maxmemory));
         tuning.output[0].set(output.normal, client_max);

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 const REPEAT_PERIOD: Duration = Duration::from_secs(10);
 
 /// The live keys that describe behaviour, and not one instance or its machine.
-pub const SHARED_SETTINGS: [&str; 26] = [
+pub const SHARED_SETTINGS: [&str; 28] = [
     "acl-pubsub-default",
     "acllog-max-len",
     "appendfsync",
@@ -22,6 +22,7 @@ pub const SHARED_SETTINGS: [&str; 26] = [
     "commandlog-large-request-max-len",
     "commandlog-reply-larger-than",
     "commandlog-request-larger-than",
+    "extended-replies",
     "latency-monitor-threshold",
     "lfu-decay-time",
     "lfu-log-factor",
@@ -33,6 +34,7 @@ pub const SHARED_SETTINGS: [&str; 26] = [
     "read-throttling",
     "slowlog-log-slower-than",
     "slowlog-max-len",
+    "stream-node-max-bytes",
     "stream-node-max-entries",
     "tcp-keepalive",
     "timeout",

@@ -3,7 +3,8 @@
 use super::turn::OutputLimits;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
-use tandem_config::OutputBufferLimit;
+use tandem_config::{Config, OutputBufferLimit};
+use tandem_execute::Style;
 
 /// Settings that every command reads, as atomics. `CONFIG SET` updates them.
 #[derive(Debug, Default)]
@@ -13,7 +14,7 @@ pub(super) struct Tuning {
     pub(super) output: [OutputTuning; 2],
     pub(super) request_bytes_max: AtomicUsize,
     pub(super) bulk_bytes_max: AtomicUsize,
-    pub(super) trim_step: AtomicUsize,
+    pub(super) style: StyleTuning,
     pub(super) keepalive_s: AtomicU64,
     pub(super) idle_timeout_s: AtomicU64,
     /// Number of timely replicas that are required for writes; 0 disables the check.
@@ -24,6 +25,34 @@ pub(super) struct Tuning {
     pub(super) is_stale: AtomicBool,
     /// Whether clients' writes are rejected because this is a hub.
     pub(super) is_hub: AtomicBool,
+}
+
+/// The settings that affect the results of data commands.
+#[derive(Debug, Default)]
+pub(super) struct StyleTuning {
+    trim_step: AtomicUsize,
+    trim_step_bytes: AtomicUsize,
+    has_extended_replies: AtomicBool,
+}
+
+impl StyleTuning {
+    pub(super) fn set(&self, config: &Config) {
+        self.trim_step
+            .store(config.stream_node_max_entries, Ordering::Relaxed);
+        self.trim_step_bytes
+            .store(config.stream_node_max_bytes as usize, Ordering::Relaxed);
+        self.has_extended_replies
+            .store(config.extended_replies, Ordering::Relaxed);
+    }
+
+    pub(super) fn get(&self) -> Style {
+        Style {
+            trim_step: self.trim_step.load(Ordering::Relaxed),
+            trim_step_bytes: self.trim_step_bytes.load(Ordering::Relaxed),
+            has_extended_replies: self.has_extended_replies.load(Ordering::Relaxed),
+            ..Style::USUAL
+        }
+    }
 }
 
 #[derive(Debug, Default)]

@@ -30,7 +30,7 @@ pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     turn.limits.slow = server.command_logs.slow_limit();
     server.stats.commands.renew(&mut turn.timing.counts);
     (turn.limits.output, turn.limits.pubsub_output) = server.output_limits();
-    turn.style.trim_step = server.trim_step();
+    turn.style = server.style();
     turn.limits.request_bytes_max = server.request_bytes_max();
 }
 

@@ -267,3 +267,31 @@ fn info_does_not_deadlock_beside_config_set() {
         }
     });
 }
+
+#[test]
+fn extended_replies_give_every_stream_the_fields_of_redis_8() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    client.line("XGROUP CREATE s g 0 MKSTREAM");
+    for (setting, expected) in [("yes", true), ("no", false)] {
+        client.ok(&["CONFIG", "SET", "extended-replies", setting]);
+        assert_eq!(
+            client.line("XINFO STREAM s").contains("iids-added"),
+            expected
+        );
+        assert_eq!(
+            client.line("XINFO STREAM s FULL").contains("nacked-count"),
+            expected
+        );
+    }
+}
+
+#[test]
+fn the_size_of_a_trimming_step_is_configurable() {
+    let site = Site::start(&["--stream-node-max-bytes", "1"]);
+    let mut client = site.client();
+    for _ in 0..5 {
+        client.line("XADD s MAXLEN ~ 2 * f v");
+    }
+    assert_eq!(client.integer(&["XLEN", "s"]), 2);
+}

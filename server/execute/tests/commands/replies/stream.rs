@@ -232,6 +232,16 @@ fn approximate_trimming_removes_whole_steps() {
 }
 
 #[test]
+fn a_small_oldest_entry_does_not_delay_the_trimming_of_large_ones() {
+    let mut site = Site::new();
+    site.run("XADD s 1 f v");
+    for ms in 2..10 {
+        site.run(&format!("XADD s MAXLEN ~ 2 {ms} f {}", "v".repeat(5000)));
+        site.check(&[("XLEN s", ":2")]);
+    }
+}
+
+#[test]
 fn xinfo_has_the_fields_of_redis_7_until_a_stream_uses_newer_features() {
     for newer in [
         "XADD s IDMP p a * f v",
