@@ -15,6 +15,7 @@
 //! ```
 
 mod digest;
+mod earlier;
 mod error;
 mod export;
 mod frames;

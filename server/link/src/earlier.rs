@@ -4,8 +4,8 @@
 //! one in the greeting, and the source answers with the lower of that and its own. The hello then names the receiver's
 //! latest version in that format. The source uses a feature if the hello has at least the version that introduced it.
 //!
-//! Only format 2 has revisions. Each sets one more bit among the flags of the hello, and no bit is left. So **the next
-//! version is format 3**. Released sources answer its greeting with format 2. A tunnel has no greeting, and its source
+//! Only format 2 has revisions. Each sets one more bit among the flags of the hello, and no bit is left. So each later
+//! version is a format. Released sources answer its greeting with format 2. A tunnel has no greeting, and its source
 //! ignores the format, so a hello of a later format must keep the layout and all bits of format 2.
 
 /// The bits that the revisions of format 2 have added to the flags of a hello, in that order.
@@ -37,8 +37,10 @@ impl Version {
     pub const RESUMPTION: Self = Self::new(2, 4);
     /// The receiver answers the questions of an audit.
     pub const AUDITS: Self = Self::new(2, 5);
+    /// The receiver can read JSON in the packed form.
+    pub const PACKED_JSON: Self = Self::new(3, 0);
     /// The version of this release.
-    pub const CURRENT: Self = Self::AUDITS;
+    pub const CURRENT: Self = Self::PACKED_JSON;
 
     const fn new(format: u32, revision: u8) -> Self {
         Self { format, revision }

@@ -50,6 +50,10 @@ pub const CONFLICTS_WANTED: u64 = 2;
 /// releases ignore it.
 pub const AILING: u64 = 3;
 
+/// Marks a `Pong` of either side, whose `clock_ms` says for how long an instance of release 0.1.0 has to be expected in
+/// the data set. Earlier releases ignore it.
+pub const UPGRADING: u64 = 4;
+
 /// The format that this release offers in a greeting. See [`Version`].
 pub const FORMAT: u32 = Version::CURRENT.format();
 

@@ -203,6 +203,7 @@ pub struct EffectWriter {
     key_at: (usize, usize),
     count: usize,
     creates_module_type: bool,
+    writes_json: bool,
 }
 
 impl EffectWriter {
@@ -229,6 +230,12 @@ impl EffectWriter {
         self.creates_module_type
     }
 
+    /// Whether an effect writes a part of a JSON document.
+    #[inline]
+    pub fn writes_json(&self) -> bool {
+        self.writes_json
+    }
+
     /// Discards all effects and keeps the capacity.
     #[inline]
     pub fn clear(&mut self) {
@@ -236,6 +243,7 @@ impl EffectWriter {
         self.key_at = (0, 0);
         self.count = 0;
         self.creates_module_type = false;
+        self.writes_json = false;
     }
 
     /// Releases capacity above `bytes_max` after an unusually large record.
@@ -277,6 +285,7 @@ impl EffectWriter {
             Effect::Others { kind, .. } => self.bytes.push(*kind as u8),
             Effect::Put { cell, value, .. } => {
                 self.creates_module_type |= matches!(cell, CellId::Type(kind) if kind.is_module());
+                self.writes_json |= matches!(cell, CellId::Element(Kind::Json, _));
                 cell.encode(&mut self.bytes);
                 put_prefixed(&mut self.bytes, value);
             }

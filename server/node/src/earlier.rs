@@ -3,3 +3,4 @@
 pub(crate) mod files;
 pub(crate) mod links;
 pub(crate) mod metrics;
+pub(crate) mod upgrade;

@@ -25,6 +25,7 @@ mod conflicts;
 mod dialer;
 pub(crate) mod downloads;
 pub(crate) mod downstream;
+mod earlier;
 pub mod handover;
 pub(crate) mod handshake;
 pub(crate) mod heartbeats;

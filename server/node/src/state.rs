@@ -4,6 +4,7 @@ pub mod accept_health;
 pub(crate) mod arrivals;
 pub mod clients;
 pub(crate) mod compact_requests;
+pub mod detached;
 pub(crate) mod eviction;
 pub mod failover;
 pub mod functions;

@@ -9,6 +9,7 @@ mod checkpoint;
 mod closed;
 mod committed;
 mod compaction;
+mod detached;
 mod due_on_disk;
 mod earlier;
 mod empty;
@@ -42,6 +43,7 @@ mod waiting;
 pub use apply::{Applied, OriginMap};
 pub(crate) use apply::{is_at_writer_state, lock_effects};
 pub use begin::Repair;
+pub use detached::{DetachedKey, KeyVersion};
 pub use due_on_disk::Garbage;
 pub use forget::{Dropped, Ended, Found};
 pub use key::{Access, KeyView, LockedKey};
@@ -59,7 +61,7 @@ use crate::cells::Cells;
 use crate::commit_point::CommitPoint;
 use crate::conflicts::Journal;
 use crate::disk::Disk;
-use crate::earlier::EarlierReceivers;
+use crate::earlier::{EarlierReceivers, Packing};
 use crate::error::StoreError;
 use crate::log::LogError;
 use crate::log::{Frame, Log, Position, Tail};
@@ -143,6 +145,7 @@ pub struct Commit {
     /// Version of the numberings at which the history was last compared with them.
     numbered_at: u64,
     pub(crate) earlier_receivers: EarlierReceivers,
+    pub(crate) packing: Packing,
 }
 
 impl Tail for Commit {
@@ -160,6 +163,10 @@ impl Commit {
             return Err(StoreError::EarlierReceiver);
         }
         Ok(is_first)
+    }
+
+    fn packs_json(&self) -> bool {
+        self.packing.begin(&self.history)
     }
 
     /// Returns the local origin, or `None` if this instance is not a writer.
@@ -510,6 +517,7 @@ impl Database {
         mut closes: &[Origin],
     ) -> Result<Receipt, StoreError> {
         let creates_module_type = effects.creates_module_type();
+        let writes_json = effects.writes_json();
         let effects = effects.bytes();
         self.log.check()?;
         if effects.len() > RECORD_BYTES_MAX {
@@ -533,6 +541,9 @@ impl Database {
             closes = const { &[Mark::ModuleTypes.encode()] };
             // The new manifest tells an earlier release why it cannot open the database.
             self.needs_checkpoint.store(true, Ordering::Release);
+        }
+        if writes_json && commit.packing.has_begun() && !Mark::PackedJson.is_in(&commit.history) {
+            closes = const { &[Mark::PackedJson.encode(), Mark::ModuleTypes.encode()] };
         }
         let stamp = commit.clock.tick(now);
         debug_assert_eq!(

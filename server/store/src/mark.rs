@@ -6,6 +6,7 @@
 //!
 //! ```text
 //!               server id   epoch (bits)                incarnation (bits)
+//! PackedJson    2^32 - 4    0                           0
 //! ModuleTypes   2^32 - 3    0                           0
 //! Move: Intent  2^32 - 2    !cluster (32), move (32)    1 (32), new shard (32)
 //!       Leave   2^32 - 2    cluster (32), move (32)     masters (32), new shard (32)
@@ -23,6 +24,7 @@ use std::num::NonZeroU32;
 use tandem_merge::{Dot, History, Origin, RecordHeader, Stamp};
 use tandem_proto::{Epoch, ServerId};
 
+const PACKED_JSON_SERVER_ID: ServerId = ServerId(u32::MAX - 3);
 const MODULE_TYPES_SERVER_ID: ServerId = ServerId(u32::MAX - 2);
 const MOVE_SERVER_ID: ServerId = ServerId(u32::MAX - 1);
 const GENERATION_MAX: u64 = (1 << 63) - 1;
@@ -39,6 +41,8 @@ const FIRST_SWAP: Origin = Origin {
 pub enum Mark {
     /// The database has held a JSON document or a Bloom filter.
     ModuleTypes,
+    /// The database may have held JSON in the packed form.
+    PackedJson,
     /// The old shard has taken a step in giving the partition away.
     Move(MoveMark),
     /// `SWAPDB` has given a database a number.
@@ -103,6 +107,11 @@ impl Mark {
         match self {
             Self::ModuleTypes => Origin {
                 server_id: MODULE_TYPES_SERVER_ID,
+                epoch: Epoch::NONE,
+                incarnation: 0,
+            },
+            Self::PackedJson => Origin {
+                server_id: PACKED_JSON_SERVER_ID,
                 epoch: Epoch::NONE,
                 incarnation: 0,
             },

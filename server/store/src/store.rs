@@ -3,7 +3,7 @@
 use crate::conflicts::Journal;
 use crate::database::{Database, OpenReport, Options, Receipt};
 use crate::disk::{Disk, Space};
-use crate::earlier::{EarlierReceiver, EarlierReceivers};
+use crate::earlier::{EarlierReceiver, EarlierReceivers, Packing};
 use crate::error::StoreError;
 use crate::listener::Listener;
 use crate::mark::Mark;
@@ -47,6 +47,7 @@ pub struct Store {
     tracks_commits: AtomicBool,
     numberings: Arc<Numberings>,
     earlier_receivers: EarlierReceivers,
+    packing: Packing,
 }
 
 impl std::fmt::Debug for Store {
@@ -85,6 +86,7 @@ impl Store {
             tracks_commits: AtomicBool::new(false),
             numberings: Arc::default(),
             earlier_receivers: EarlierReceivers::default(),
+            packing: Packing::default(),
         };
         for number in (0..count).chain([SYSTEM]) {
             let directory = store.directory(number);
@@ -122,7 +124,21 @@ impl Store {
         )?;
         database.join(&self.numberings);
         database.commit().earlier_receivers = self.earlier_receivers.clone();
+        database.commit().packing = self.packing.clone();
         Ok((database, report))
+    }
+
+    /// Returns the decision whether JSON is packed.
+    pub fn packing(&self) -> &Packing {
+        &self.packing
+    }
+
+    /// Whether any data or log that was read so far may contain packed JSON.
+    pub fn has_packed_json(&self) -> bool {
+        for database in self.opened().take_while(|_| !self.packing.has_begun()) {
+            self.packing.learn(&database.commit().history);
+        }
+        self.packing.has_begun()
     }
 
     /// Keeps documents and filters from being created while the token lives. Returns `None` if there have been any.

@@ -1,5 +1,6 @@
 //! Reads the frames of backups and archives, and prepares records for them.
 
+use super::earlier::is_barrier;
 use super::error::BackupError;
 use crate::message::{
     FRAME_BYTES_MAX, FRAME_HEAD, Message, PackedRecords, check_frame, frame_length,
@@ -28,7 +29,10 @@ impl Frames {
                 body.split_at_checked(frame_length(*head, FRAME_BYTES_MAX)?)
         {
             check_frame(*head, payload)?;
-            each(Message::decode(payload)?)?;
+            let message = Message::decode(payload)?;
+            if !is_barrier(&message) {
+                each(message)?;
+            }
             rest = next;
         }
         self.0.drain(..self.0.len() - rest.len());

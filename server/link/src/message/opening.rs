@@ -112,7 +112,7 @@ mod tests {
     /// conflict.
     #[test]
     fn the_layout_of_a_greeting_never_changes() {
-        let mut golden = vec![1, 2, 1, 0, 0, 0, 0];
+        let mut golden = vec![1, 3, 1, 0, 0, 0, 0];
         golden.extend([0; 13]);
         golden.push(32);
         golden.extend([7; 32]);

@@ -405,7 +405,7 @@ fn versions_ascend_and_keep_the_bytes_that_releases_read() {
         (2, 0b0001_1100, Version::MODULE_TYPES),
         (2, 0b0101_1100, Version::RESUMPTION),
         (2, 0b1101_1100, Version::AUDITS),
-        (3, 0b1101_1100, Version::latest_in(3)),
+        (3, 0b1101_1100, Version::PACKED_JSON),
     ];
     assert!(versions.is_sorted_by(|one, next| one.2 < next.2));
     for (format, flags, version) in versions {
@@ -418,7 +418,7 @@ fn versions_ascend_and_keep_the_bytes_that_releases_read() {
         };
         assert_eq!(announced(plain), (format, flags, version));
     }
-    assert_eq!(announced(hello()), (2, u8::MAX, Version::CURRENT));
+    assert_eq!(announced(hello()), (3, u8::MAX, Version::CURRENT));
 }
 
 #[test]

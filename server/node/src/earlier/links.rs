@@ -72,6 +72,16 @@ pub(crate) fn check_swaps(store: &Store, version: Version) -> Result<(), Refusal
     Err(Refusal::new(RefuseCode::Format, text))
 }
 
+/// Refuses a receiver that would misread packed JSON. Such data can arrive from another instance at any time, so this
+/// check also belongs between reading frames and sending them.
+pub(crate) fn check_packing(store: &Store, version: Version) -> Result<(), Refusal> {
+    if version >= Version::PACKED_JSON || !store.has_packed_json() {
+        return Ok(());
+    }
+    let text = "the data set has packed JSON documents, which the release of the receiver cannot read; upgrade it";
+    Err(Refusal::new(RefuseCode::Format, text))
+}
+
 /// Refuses a receiver that cannot decode the data. Otherwise returns the token, if it needs one, that keeps such data
 /// from being written while it is linked.
 pub(crate) fn admit_receiver(
@@ -79,6 +89,7 @@ pub(crate) fn admit_receiver(
     version: Version,
 ) -> Result<Option<EarlierReceiver>, Refusal> {
     if version >= Version::MODULE_TYPES {
+        check_packing(store, version)?;
         return Ok(None);
     }
     if let Some(token) = store.admit_earlier_receiver() {

@@ -132,6 +132,9 @@ pub struct Meta {
     /// be far larger than a forgotten line in the configuration allows.
     #[serde(default)]
     pub may_evict: bool,
+    /// Whether no instance of release 0.1.0 is expected in the data set. The files of that release lack it.
+    #[serde(default)]
+    pub is_upgraded: bool,
     /// Whether the instance has made a promise in quorum mode. If `quorum.json` is missing, it was lost.
     #[serde(default)]
     pub has_promised: bool,

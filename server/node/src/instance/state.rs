@@ -481,6 +481,7 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         lost_databases: std::collections::BTreeSet::new(),
         unfinished_resync: false,
         may_evict: store.selectable().all(|one| one.cells.keys() == 0),
+        is_upgraded: true,
         route: None,
         has_promised: false,
         deployment: None,

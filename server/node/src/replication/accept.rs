@@ -150,6 +150,7 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
         swaps::check_peer(&instance.store, held.clone())?;
     }
     earlier::links::check_swaps(&instance.store, hello.version)?;
+    shared.upgrade.meet(hello.version, now().uptime_ms);
     let token = earlier::links::admit_receiver(&instance.store, hello.version)?;
     let decision = decide(hello, &local(&meta, &meta.peer_ids()));
     if let Err(refusal) = &decision
@@ -320,6 +321,9 @@ pub(crate) async fn read_receiver(
         )
         .await?;
         let message = Message::decode(&buffer)?;
+        let now = now();
+        shared.upgrade.meet(downstream.version, now.uptime_ms);
+        shared.upgrade.hear(&message, now.uptime_ms);
         if let Message::AuditAnswer { answer } = message {
             downstream.deliver_answer(answer)?;
             continue;
@@ -335,9 +339,7 @@ pub(crate) async fn read_receiver(
         {
             downstream.conflicts_wanted.notify_one();
         }
-        let outcome = downstream
-            .receiver
-            .message(&shared.endpoint, message, now());
+        let outcome = downstream.receiver.message(&shared.endpoint, message, now);
         let outcome = outcome.map_err(|confused| WireError::Unexpected(confused.0))?;
         if outcome.may_send {
             downstream.wake.notify_one();

@@ -4,7 +4,7 @@ use super::downstream::Downstream;
 use super::handover::{self, Collected};
 use super::shared::Shared;
 use super::upstream::Upstream;
-use super::{accept, dialer, publish, repair, search, wire};
+use super::{accept, dialer, earlier, publish, repair, search, wire};
 use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
 use crate::base::publication::Topic;
@@ -86,6 +86,8 @@ impl Links {
         }
         let repair = repair::supervise(Arc::clone(&shared));
         tasks.push(shared.runtime.spawn(boxed(repair)).abort_handle());
+        let upgrade = earlier::supervise(Arc::clone(&shared));
+        tasks.push(shared.runtime.spawn(boxed(upgrade)).abort_handle());
         let supervise = dialer::supervise(Arc::clone(&shared));
         tasks.push(shared.runtime.spawn(boxed(supervise)).abort_handle());
         let review = dialer::review_paused(Arc::clone(&shared));

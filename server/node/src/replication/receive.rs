@@ -13,7 +13,7 @@ use super::handshake::{Adoption, Agreed, hello};
 use super::overruled::{self, Exchange};
 use super::queue::Received;
 use super::refill::Refill;
-use super::shared::{Settings, Shared};
+use super::shared::{PING_PERIOD, Settings, Shared};
 use super::upstream::Upstream;
 use super::wire::{WireError, read_frame, write_bytes, write_message};
 use super::wire::{begin_frame, within};
@@ -229,6 +229,7 @@ pub(crate) async fn pull(
         }
     };
     let exchange = Exchange::of(&agreed);
+    let version = agreed.hello.version;
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
     let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
@@ -254,6 +255,7 @@ pub(crate) async fn pull(
         never = Box::pin(overruled::request(shared, exchange, &offered, &outgoing)) => match never {},
         ended = write(settings, &mut writing, to_send) => ended,
         ended = run_timers(shared, &acks, &outgoing) => ended,
+        () = tell_upgrade(shared, version, &outgoing) => Ok(()),
         ended = retry_refused(refused) => ended,
         ended = await_refill(shared, upstream) => ended,
         applied = &mut applying => {
@@ -483,6 +485,7 @@ async fn read(
         match Lane::of(&payload) {
             Lane::Control => {
                 let message = Message::decode(&payload).map_err(WireError::from)?;
+                shared.upgrade.hear(&message, uptime_ms());
                 if let Message::AuditQuestion { database, question } = message {
                     let sent = asked.try_send((database, question.to_vec()));
                     sent.map_err(|_| WireError::Unexpected("a question before the last answer"))?;
@@ -537,6 +540,23 @@ async fn write(
             bytes.extend_from_slice(&more);
         }
         write_bytes(socket, &bytes, settings.timeout).await?;
+    }
+}
+
+/// Counts a source of an earlier release as a sign of an upgrade, and tells the source about one.
+async fn tell_upgrade(
+    shared: &Shared,
+    version: Version,
+    outgoing: &mpsc::UnboundedSender<Vec<u8>>,
+) {
+    loop {
+        shared.upgrade.meet(version, uptime_ms());
+        let mut bytes = Vec::new();
+        shared.upgrade.tell(uptime_ms(), &mut bytes);
+        if !bytes.is_empty() && outgoing.send(bytes).is_err() {
+            return;
+        }
+        sleep(PING_PERIOD).await;
     }
 }
 

@@ -3,10 +3,11 @@
 use super::downstream::Downstream;
 use super::shared::{PING_PERIOD, Settings, Shared};
 use super::wire::{WireError, write_bytes};
-use crate::base::machine::now;
+use crate::base::machine::{now, uptime_ms};
+use crate::earlier::links::check_packing;
 use std::time::Duration;
-use tandem_link::SourceSession;
 use tandem_link::source::FeedError;
+use tandem_link::{Refusal, SourceSession};
 use tandem_store::Store;
 use tokio::io::AsyncWrite;
 use tokio::task::block_in_place;
@@ -35,6 +36,9 @@ pub(crate) enum SendError {
     /// The log cannot be read, or the receiver needs log that was purged.
     #[error(transparent)]
     Feed(#[from] FeedError),
+    /// The release of the receiver cannot read the data any more.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
 }
 
 fn is_near_the_end(session: &SourceSession, store: &Store) -> bool {
@@ -72,6 +76,7 @@ pub(crate) async fn send_frames(
             shared.check_not_cut()?;
         }
         if !out.is_empty() {
+            check_packing(store, downstream.version)?;
             write_bytes(socket, &out, settings.timeout).await?;
             out.shrink_to(KEPT_BYTES);
         }
@@ -115,6 +120,7 @@ pub(crate) async fn send_frames(
             tick = Instant::now() + PING_PERIOD;
             out.clear();
             session.tick(now(), &mut out)?;
+            shared.upgrade.tell(uptime_ms(), &mut out);
             write_bytes(socket, &out, settings.timeout).await?;
         }
     }

@@ -14,6 +14,7 @@ use crate::base::live::LiveSet;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::{now, uptime_ms};
 use crate::base::random::random_u64;
+use crate::earlier::upgrade::Upgrade;
 use crate::instance::Instance;
 use crate::instance::identity::Target;
 use crate::notify::Frontend;
@@ -65,6 +66,7 @@ pub(crate) struct Shared {
     pub(crate) refills: AtomicU64,
     pub(super) repair: RepairState,
     pub(super) calls: CallState,
+    pub(crate) upgrade: Upgrade,
     /// Size of the copies that have restored damaged ranges.
     pub(crate) repaired_bytes: AtomicU64,
     /// Uptime in milliseconds at which `DEBUG CUT-LINKS` ends; 0 if it was never used.
@@ -112,7 +114,12 @@ impl Shared {
         let links = Arc::clone(&conflict_added);
         let journal = instance.store.conflicts();
         journal.set_on_entry(Box::new(move || links.notify_waiters()));
+        let upgrade = Upgrade::new(instance.store.packing().clone());
+        if !instance.meta().is_upgraded {
+            upgrade.begin(uptime_ms());
+        }
         Self {
+            upgrade,
             instance,
             frontend,
             endpoint: Arc::new(endpoint),

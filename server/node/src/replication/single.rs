@@ -81,6 +81,7 @@ pub(crate) async fn send(
     };
     let run = run_of(shared, hello.databases.first().map(|it| it.number));
     let mut answer = block_in_place(|| answer(&hello))?;
+    shared.upgrade.meet(hello.version, now().uptime_ms);
     let admitted = block_in_place(|| earlier::links::admit_receiver(store, hello.version));
     if let Err(refusal) = &admitted {
         answer.verdict = Verdict::Refused(refusal.clone());

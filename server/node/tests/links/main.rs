@@ -8,3 +8,4 @@ mod partial;
 mod reservations;
 mod support;
 mod unauthenticated;
+mod upgrade;

@@ -37,12 +37,12 @@ pub(crate) fn hello(password: &str) -> Hello {
     }
 }
 
-async fn dial(node: &Node) -> TcpStream {
+pub(crate) async fn dial(node: &Node) -> TcpStream {
     let address = (Ipv4Addr::LOCALHOST, node.port + LINK_PORT_OFFSET);
     TcpStream::connect(address).await.expect("connects")
 }
 
-async fn refusal(socket: &mut TcpStream) -> Refusal {
+pub(crate) async fn refusal(socket: &mut TcpStream) -> Refusal {
     match Message::decode(&read_message(socket).await).expect("a message") {
         Message::Refuse(refusal) => refusal,
         other => panic!("not refused: {other:?}"),

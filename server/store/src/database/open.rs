@@ -466,6 +466,7 @@ fn first_commit(frame: Frame, history: History, last: Stamp) -> Commit {
         numberings: Arc::default(),
         numbered_at: 0,
         earlier_receivers: crate::earlier::EarlierReceivers::default(),
+        packing: crate::earlier::Packing::default(),
     }
 }
 

@@ -106,6 +106,10 @@ impl Objects for LockedView<'_, '_> {
         cold.get(hash, key, || database.cells.read(self.scope, hash, key))
     }
 
+    fn packs_json(&self) -> bool {
+        self.locked.database.commit().packs_json()
+    }
+
     fn is_confirmed(&self, dot: Dot) -> bool {
         self.locked.database.commit().history.is_confirmed(dot)
     }

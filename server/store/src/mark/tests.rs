@@ -56,6 +56,7 @@ fn history(marks: &[Mark]) -> History {
 #[test]
 fn each_mark_keeps_its_encoding() {
     let golden = [
+        (Mark::PackedJson, origin(0xffff_fffc, 0, 0)),
         (Mark::ModuleTypes, origin(0xffff_fffd, 0, 0)),
         (
             of_move(5, INTENT),
