@@ -7,6 +7,7 @@
 //! [`direct`] is the hot path: it produces the same effects for single commands, without an overlay.
 
 mod addition;
+mod ascending;
 mod copy;
 pub mod direct;
 mod due_fields;
