@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_node::import::file::Snapshot;
+use tandem_node::import::usage::SEARCH_INDEXES;
 use tandem_node::process::scratch::open_snapshot;
 use tandem_operator_core::view;
 use tokio::runtime::Runtime;
@@ -86,5 +87,14 @@ fn read(paths: &[PathBuf]) -> Result<Vec<Snapshot>> {
             open_snapshot(path, &|it| input::open(it).inspect(watch))
         })
     };
-    paths.iter().map(|path| read(path)).collect()
+    let snapshots = paths
+        .iter()
+        .map(|path| read(path))
+        .collect::<Result<Vec<_>>>()?;
+    if snapshots.iter().any(|it| it.has_search_indexes) {
+        view::complain(&format!(
+            "warning: {SEARCH_INDEXES}; only the keys are imported\n"
+        ));
+    }
+    Ok(snapshots)
 }

@@ -11,8 +11,10 @@ pub(crate) mod encode;
 pub(crate) mod file;
 mod footer;
 pub(crate) mod libraries;
+mod numbering;
 pub(crate) mod piece;
 mod stream;
+mod template;
 mod value;
 
 use crate::argument::{integer, is};
@@ -23,11 +25,13 @@ use crate::expiry::{Present, TimeForm, is_due};
 use crate::redis::rdb::reader::{RdbError, Reader};
 use crate::refusal::{Done, Refusal};
 use crate::stream::{StreamId, StreamPiece};
+use footer::Content;
 use piece::Piece;
 use tandem_merge::record::{ELEMENT_BYTES_MIN, RECORD_BYTES_MAX, TooLarge};
 use tandem_merge::stamp::deadline_of_ms;
 use tandem_merge::{Draft, Kind, NEVER};
 use tandem_proto::Reply;
+use template::Templates;
 
 /// `DUMP key`
 pub(crate) fn dump(
@@ -172,7 +176,7 @@ const BAD_FORMAT: Refusal = Refusal::Message("Bad data format");
 
 /// Returns the content of a payload if it is valid and fits in a record. The pieces are discarded, because a small
 /// payload can decompress to more than the available memory.
-fn check_payload(payload: &[u8]) -> Result<&[u8], Refusal> {
+fn check_payload(payload: &[u8]) -> Result<Content<'_>, Refusal> {
     let content = footer::split(payload).ok_or(Refusal::Message(footer::DAMAGED))?;
     let mut bytes = 0;
     read_content(content, &mut |piece| {
@@ -184,10 +188,18 @@ fn check_payload(payload: &[u8]) -> Result<&[u8], Refusal> {
     (bytes > 0).then_some(content).ok_or(BAD_FORMAT)
 }
 
-fn read_content(content: &[u8], take: &mut dyn FnMut(Piece) -> Result<(), RdbError>) -> Done {
-    let (number, bytes) = content.split_first().ok_or(BAD_FORMAT)?;
-    let mut reader = Reader::new(bytes);
-    match value::read(&mut reader, *number, take) {
+fn read_content(content: Content<'_>, take: &mut dyn FnMut(Piece) -> Result<(), RdbError>) -> Done {
+    let mut reader = Reader::new(content.bytes);
+    let read = file::next_code(&mut reader, content.numbering).and_then(|number| {
+        value::read(
+            &mut reader,
+            number,
+            content.numbering,
+            &Templates::default(),
+            take,
+        )
+    });
+    match read {
         Ok(()) if reader.input.is_empty() => Ok(()),
         Err(RdbError::TooLarge(bytes)) => Err(Refusal::TooLarge(TooLarge { bytes })),
         _ => Err(BAD_FORMAT),

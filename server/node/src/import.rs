@@ -26,4 +26,5 @@ mod follow;
 pub(crate) mod manifest;
 mod replay;
 mod snapshot;
+pub mod usage;
 mod writer;

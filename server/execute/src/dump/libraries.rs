@@ -25,7 +25,7 @@ pub fn dump_libraries<'c>(codes: impl IntoIterator<Item = &'c [u8]>) -> Vec<u8> 
 /// # Errors
 /// Returns Redis' error message for an invalid dump.
 pub fn read_libraries(payload: &[u8]) -> Result<Vec<Vec<u8>>, &'static str> {
-    let bytes = footer::split(payload).ok_or(footer::DAMAGED)?;
+    let bytes = footer::split(payload).ok_or(footer::DAMAGED)?.bytes;
     let mut reader = Reader::new(bytes);
     let (mut codes, mut total) = (Vec::new(), 0);
     while let Ok(kind) = reader.byte() {

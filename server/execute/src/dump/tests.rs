@@ -24,7 +24,7 @@ fn damaged_content_is_refused_or_read() {
         let Some(payload) = args.get(3) else {
             continue;
         };
-        let content = footer::split(payload).map_or(0, <[u8]>::len);
+        let content = footer::split(payload).map_or(0, |content| content.bytes.len());
         if content < 3 {
             continue;
         }

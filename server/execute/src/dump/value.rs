@@ -1,7 +1,9 @@
 //! Reads a value of any type and encoding (`rdbLoadObject` in Redis' `rdb.c`).
 
+use super::numbering::Numbering;
 use super::piece::Piece;
 use super::stream;
+use super::template::Templates;
 use crate::bloom;
 use crate::json;
 use crate::redis::rdb::module;
@@ -14,9 +16,14 @@ use tandem_merge::Kind;
 pub(super) fn read<R: Read, E: From<RdbError>>(
     reader: &mut Reader<R>,
     number: u8,
+    numbering: Numbering,
+    templates: &Templates,
     take: &mut dyn FnMut(Piece) -> Result<(), E>,
 ) -> Result<(), E> {
     use Encoding::{Intset, Listpack, Ziplist, Zipmap};
+    if !numbering.has_type(number) {
+        return Err(RdbError::Type(number).into());
+    }
     let mut value = ValueReader { reader, take };
     match number {
         0 => value.string(Piece::String),
@@ -43,7 +50,6 @@ pub(super) fn read<R: Read, E: From<RdbError>>(
         19 => value.stream(2),
         20 => value.packed(Listpack, member),
         21 => value.stream(3),
-        // Valkey 9. Release candidates of Redis 7.4 used this number differently.
         22 => value.each(|from| Ok(field_until(from.string()?, from.string()?, from.time()?))),
         24 => {
             let earliest_ms = value.reader.time()?;
@@ -61,8 +67,45 @@ pub(super) fn read<R: Read, E: From<RdbError>>(
         }
         26 => value.stream(4),
         27 => value.stream(5),
+        28 => Err(RdbError::Array.into()),
+        29..=32 => templates.read_hash(value.reader, number, value.take),
         _ => Err(RdbError::Type(number).into()),
     }
+}
+
+/// Skips the rest of a value that [`read`] has refused with `error`. Returns `false` if its end is unknown.
+pub(super) fn skip_rest(
+    reader: &mut Reader<impl Read>,
+    number: u8,
+    error: &RdbError,
+) -> Result<bool, RdbError> {
+    match (number, error) {
+        (0, RdbError::TooLarge(_)) => reader.skip_refused()?,
+        (module::TYPE, RdbError::Module(..) | RdbError::Value(_) | RdbError::TooLarge(_)) => {
+            reader.skip_refused()?;
+            module::skip_fields(reader)?;
+        }
+        (_, RdbError::Array) => skip_array(reader)?,
+        _ => return Ok(false),
+    }
+    Ok(true)
+}
+
+/// Skips a sparse array of Redis 8.8: a count, an optional cursor, and each element's index, tag and value.
+fn skip_array(reader: &mut Reader<impl Read>) -> Result<(), RdbError> {
+    let count = reader.length()?;
+    if reader.length()? != 0 {
+        reader.skip_lengths(1)?;
+    }
+    for _ in 0..count {
+        reader.skip_lengths(1)?;
+        match reader.length()? {
+            0 | 3 => reader.skip_string()?,
+            1 | 2 => _ = reader.array::<8>()?,
+            _ => return Err(RdbError::Invalid("array")),
+        }
+    }
+    Ok(())
 }
 
 struct ValueReader<'v, R, E> {

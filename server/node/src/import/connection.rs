@@ -9,7 +9,7 @@ use bytes::{Buf, BytesMut};
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 use tandem_client::tls::{Naming, Trust};
-use tandem_proto::value::encode_command;
+use tandem_proto::value::{decode, encode_command};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
 use tokio_util::either::Either;
@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 const TIMEOUT: Duration = Duration::from_mins(1);
 const HEARTBEAT_PERIOD: Duration = Duration::from_secs(1);
 const READ_BYTES: usize = 64 << 10;
+const INFO_BYTES_MAX: usize = 4 << 20;
 const LINE_BYTES_MAX: usize = 4 << 10;
 
 /// Runs I/O for a thread outside of the runtime.
@@ -124,6 +125,19 @@ impl<'c> SourceConnection<'c> {
         let line = self.request(words)?;
         let status = line.strip_prefix('+').map(str::to_owned);
         status.ok_or_else(|| io::Error::other(format!("it answered {} with `{line}`", words[0])))
+    }
+
+    /// Returns a section of `INFO`; `None` if the source refuses it.
+    pub(super) fn info(&mut self, section: &str) -> io::Result<Option<String>> {
+        self.send(&encode_command(["INFO", section]))?;
+        while self.input.len() <= INFO_BYTES_MAX {
+            if let Some((reply, length)) = decode(&self.input).map_err(io::Error::other)? {
+                self.input.advance(length);
+                return Ok(reply.as_str().map(str::to_owned));
+            }
+            self.await_input(false)?;
+        }
+        Err(io::Error::other("its reply to INFO is too long"))
     }
 
     /// Reads a line. Skips the empty ones that the source sends while it prepares a snapshot.

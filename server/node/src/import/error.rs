@@ -6,6 +6,10 @@ use tandem_proto::Refusal;
 use tandem_store::StoreError;
 use tandem_store::hash::KEY_BYTES_MAX;
 
+/// Most lines of an error that `INFO` and the log show.
+const LINES_MAX: usize = 100;
+const SHOWN_KEY_BYTES: usize = 64;
+
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ImportError {
     /// The only error after which an import continues by itself.
@@ -13,8 +17,6 @@ pub(crate) enum ImportError {
     Connection(#[from] io::Error),
     #[error(transparent)]
     Snapshot(RdbError),
-    #[error("failed to import key `{}`", .0.escape_ascii())]
-    Key(Vec<u8>, #[source] Box<Self>),
     #[error(
         "the source sent `{0}`, which cannot be imported; stop using it and restart the import"
     )]
@@ -23,8 +25,10 @@ pub(crate) enum ImportError {
     Command { command: String, reason: String },
     #[error("the source uses database {0}; raise `databases` and restart the import")]
     Database(u32),
-    #[error("a key has {0} bytes, at most {KEY_BYTES_MAX} are possible; rename it at the source")]
-    LongKey(usize),
+    #[error(
+        "the key `{start}...` has {bytes} bytes, at most {KEY_BYTES_MAX} are possible; rename it at the source"
+    )]
+    LongKey { start: String, bytes: usize },
     #[error("failed to write imported data")]
     Store(#[from] StoreError),
     #[error("failed to start or end the import")]
@@ -71,8 +75,25 @@ impl From<ImportError> for Refusal {
 }
 
 impl ImportError {
+    /// Fails if a key is too long to be stored.
+    pub(super) fn check_key(key: &[u8]) -> Result<(), Self> {
+        if key.len() <= KEY_BYTES_MAX {
+            return Ok(());
+        }
+        Err(Self::LongKey {
+            start: key[..SHOWN_KEY_BYTES].escape_ascii().to_string(),
+            bytes: key.len(),
+        })
+    }
+
     /// Returns the message with its causes, in one line.
     pub(crate) fn into_line(self) -> String {
-        format!("{:#}", anyhow::Error::new(self)).replace(['\r', '\n'], " ")
+        let text = format!("{:#}", anyhow::Error::new(self));
+        let mut lines: Vec<&str> = text.split(['\r', '\n']).collect();
+        if lines.len() > LINES_MAX {
+            lines.truncate(LINES_MAX);
+            lines.push("`tandem copy --check` lists all keys of unsupported types");
+        }
+        lines.join(" | ")
     }
 }

@@ -1,7 +1,7 @@
 //! `tandem import`: turns the keys of an RDB file into ordinary commands.
 
 use super::aof::is_rdb;
-use anyhow::Context as _;
+use super::error::ImportError;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read as _, Seek, Write};
 use tandem_execute::{KeyCommand, PieceWriter, RdbError, RdbFile, RdbItem, RdbKey};
@@ -16,6 +16,8 @@ pub struct Snapshot {
     file: File,
     /// A database other than 0 that has keys.
     pub other_database: Option<String>,
+    /// Whether the source had search indexes, which are left out.
+    pub has_search_indexes: bool,
 }
 
 impl Snapshot {
@@ -35,7 +37,12 @@ impl Snapshot {
             }
             Ok(())
         };
-        convert(&mut input, &mut note).map_err(|error| match error.downcast_ref() {
+        let mut read = || {
+            let mut rdb = RdbFile::open(&mut input)?;
+            convert(&mut rdb, &mut note)?;
+            anyhow::Ok(rdb.has_search_indexes)
+        };
+        let has_search_indexes = read().map_err(|error| match error.downcast_ref() {
             Some(RdbError::Read(_)) => {
                 error.context("the file is cut off or unreadable; copy it again")
             }
@@ -50,6 +57,7 @@ impl Snapshot {
         .then_some(Self {
             file,
             other_database,
+            has_search_indexes,
         }))
     }
 
@@ -69,15 +77,14 @@ impl Snapshot {
     pub fn commands(&self, output: Output<'_>) -> anyhow::Result<u64> {
         let mut input = BufReader::new(&self.file);
         input.rewind()?;
-        convert(&mut input, output)
+        convert(&mut RdbFile::open(&mut input)?, output)
     }
 }
 
 type Output<'o> = &'o mut dyn FnMut(&[&[u8]]) -> anyhow::Result<()>;
 
 /// Passes the commands for RDB data to `output`, and returns the number of keys.
-fn convert(input: &mut impl io::Read, output: Output<'_>) -> anyhow::Result<u64> {
-    let mut file = RdbFile::open(input)?;
+fn convert(file: &mut RdbFile<impl io::Read>, output: Output<'_>) -> anyhow::Result<u64> {
     let (mut database, mut keys) = (None, 0);
     while let Some(item) = file.next_item()? {
         match item {
@@ -86,9 +93,8 @@ fn convert(input: &mut impl io::Read, output: Output<'_>) -> anyhow::Result<u64>
                 if database.replace(key.database) != Some(key.database) {
                     output(&[b"SELECT", key.database.to_string().as_bytes()])?;
                 }
-                let converted = convert_key(&mut file, &key, output);
-                converted
-                    .with_context(|| format!("stopped at key `{}`", key.name.escape_ascii()))?;
+                ImportError::check_key(&key.name)?;
+                convert_key(file, &key, output)?;
                 keys += 1;
             }
         }

@@ -9,7 +9,7 @@
 use super::connection::{Blocking, SourceConnection};
 use super::error::ImportError;
 use super::writer::Writer;
-use super::{replay, snapshot};
+use super::{replay, snapshot, usage};
 use crate::base::writes::Durability;
 use crate::instance::import_state::{Marker, Phase, Position, Progress, Source};
 use crate::state::server::Server;
@@ -134,12 +134,30 @@ impl Follower<'_> {
         connection.call(&["REPLCONF", "capa", "eof", "capa", "psync2"])?;
         // Without this, Valkey writes an old format and fails on hash fields that expire. Redis refuses the option.
         connection.request(&["REPLCONF", "version", VALKEY_VERSION])?;
+        self.check_commands(connection)?;
         match &self.position {
             Some(at) => {
                 connection.call(&["PSYNC", &at.replication_id, &(at.offset + 1).to_string()])
             }
             None => connection.call(&["PSYNC", "?", "-1"]),
         }
+    }
+
+    /// Warns of the commands that applications would miss. The replication stream shows only those that write.
+    fn check_commands(&self, connection: &mut SourceConnection<'_>) -> io::Result<()> {
+        let found = match connection.info("commandstats")? {
+            Some(statistics) => usage::missing_commands([statistics.as_str()]),
+            None => Some("the source refuses INFO, so its commands were not checked".to_owned()),
+        };
+        let earlier = std::mem::replace(&mut self.progress().command_warning, found.clone());
+        if let Some(warning) = found.filter(|_| earlier.is_none()) {
+            self.warn(&warning);
+        }
+        Ok(())
+    }
+
+    fn warn(&self, warning: &str) {
+        tracing::warn!(source = %self.source.target, warning, "applications may not work after the import");
     }
 
     /// Loads a snapshot, which is preceded by its size or enclosed in a delimiter. Returns the selected database.
@@ -158,6 +176,9 @@ impl Follower<'_> {
         self.set_incomplete(true)?;
         let mut writer = Writer::new(self.server);
         snapshot::load(&mut file, &mut writer)?;
+        if file.has_search_indexes {
+            self.warn(usage::SEARCH_INDEXES);
+        }
         let database = writer.select(file.stream_database)?;
         let mut end = vec![0; delimiter.map_or(0, str::len)];
         input.read_exact(&mut end)?;

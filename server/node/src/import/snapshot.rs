@@ -21,16 +21,13 @@ pub(super) fn load(
         match item {
             RdbItem::Library(code) => change_libraries(writer, &[b"load", &code])?,
             RdbItem::Key(key) => {
-                match file.read_value(&key, &mut |piece| batch.add(&key, piece, writer)) {
-                    Err(error @ ImportError::Snapshot(_)) => {
-                        return Err(ImportError::Key(key.name, Box::new(error)));
-                    }
-                    result => result?,
-                }
+                file.read_value(&key, &mut |piece| batch.add(&key, piece, writer))?;
                 writer.server.instance.import.progress.lock().keys += 1;
             }
         }
     }
+    let progress = &writer.server.instance.import.progress;
+    progress.lock().has_search_indexes = file.has_search_indexes;
     batch.write(writer)
 }
 

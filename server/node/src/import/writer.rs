@@ -10,7 +10,6 @@ use crate::state::server::Server;
 use std::sync::Arc;
 use tandem_execute::Env;
 use tandem_merge::{Draft, EffectWriter, NEVER, Stamp};
-use tandem_store::hash::KEY_BYTES_MAX;
 use tandem_store::{Database, Locked, LockedView, SYSTEM, StoreError};
 
 /// Returns a draft for which nothing has expired.
@@ -64,9 +63,7 @@ impl<'s> Writer<'s> {
     }
 
     pub(super) fn lock(&self, number: u32, keys: &[&[u8]]) -> Result<Locked<'s>, ImportError> {
-        if let Some(key) = keys.iter().find(|key| key.len() > KEY_BYTES_MAX) {
-            return Err(ImportError::LongKey(key.len()));
-        }
+        keys.iter().copied().try_for_each(ImportError::check_key)?;
         let now = self.server.instance.clock.now();
         Ok(self
             .database(number)?

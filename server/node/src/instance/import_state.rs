@@ -135,6 +135,10 @@ impl Phase {
 pub(crate) struct Progress {
     pub(crate) phase: Phase,
     pub(crate) error: Option<String>,
+    /// Names the commands that the source had run at the last connection, and that Tandem lacks.
+    pub(crate) command_warning: Option<String>,
+    /// Whether the latest snapshot had search indexes.
+    pub(crate) has_search_indexes: bool,
     pub(crate) offset: u64,
     pub(crate) last_received: Option<Instant>,
     /// Keys of the latest snapshot that were loaded.

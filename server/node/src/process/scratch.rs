@@ -39,7 +39,7 @@ pub fn open_snapshot(
         {
             return Ok(snapshot);
         }
-        Snapshot::check(replay(&parts)?)?.context("the temporary RDB file is invalid")
+        replay(&parts)
     };
     read().with_context(|| format!("nothing was imported from `{}`", path.display()))
 }
@@ -95,7 +95,7 @@ fn remove_leftovers() {
 }
 
 /// Returns the result of the files as an RDB file without a name.
-fn replay(parts: &[Part]) -> anyhow::Result<File> {
+fn replay(parts: &[Part]) -> anyhow::Result<Snapshot> {
     let scratch = Scratch::create("import")?;
     let file = tempfile::tempfile()?;
     let mut config = Config::load(&SETTINGS.map(str::to_owned))?;
@@ -109,6 +109,10 @@ fn replay(parts: &[Part]) -> anyhow::Result<File> {
         let joined = thread.spawn_scoped(scope, convert)?.join();
         joined.unwrap_or_else(|panic| std::panic::resume_unwind(panic))
     });
+    let has_search_indexes = server.instance.import.progress.lock().has_search_indexes;
     running.stop();
-    converted.map(|()| file)
+    converted?;
+    let mut snapshot = Snapshot::check(file)?.context("the temporary RDB file is invalid")?;
+    snapshot.has_search_indexes = has_search_indexes;
+    Ok(snapshot)
 }

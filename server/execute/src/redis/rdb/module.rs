@@ -8,7 +8,9 @@ use std::io::Read;
 pub(crate) const TYPE: u8 = 7;
 
 pub(crate) const END: u8 = 0;
+const SIGNED: u8 = 1;
 const UNSIGNED: u8 = 2;
+const FLOAT: u8 = 3;
 const DOUBLE: u8 = 4;
 const STRING: u8 = 5;
 
@@ -69,4 +71,22 @@ pub(crate) fn unsigned(reader: &mut Reader<impl Read>) -> Result<u64, RdbError> 
 pub(crate) fn double(reader: &mut Reader<impl Read>) -> Result<f64, RdbError> {
     expect(DOUBLE, reader)?;
     reader.array().map(f64::from_le_bytes)
+}
+
+/// Skips all fields up to the end. Returns the number of strings among them.
+pub(crate) fn skip_fields(reader: &mut Reader<impl Read>) -> Result<u64, RdbError> {
+    let mut strings = 0;
+    loop {
+        match u8::try_from(reader.length()?) {
+            Ok(END) => return Ok(strings),
+            Ok(SIGNED | UNSIGNED) => reader.skip_lengths(1)?,
+            Ok(FLOAT) => _ = reader.array::<4>()?,
+            Ok(DOUBLE) => _ = reader.array::<8>()?,
+            Ok(STRING) => {
+                reader.skip_string()?;
+                strings += 1;
+            }
+            _ => return Err(RdbError::Invalid("module field")),
+        }
+    }
 }

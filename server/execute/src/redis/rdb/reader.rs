@@ -21,25 +21,39 @@ pub enum RdbError {
     /// The named part contradicts the format.
     #[error("the RDB data has an invalid {0}; check it with `redis-check-rdb`")]
     Invalid(&'static str),
-    /// The format is newer than the reader.
-    #[error("RDB version {0} is not supported; see docs/migrate/redis.md")]
-    Version(u16),
+    /// Keys of a file cannot be read.
+    #[error("{count} of the keys cannot be read:\n{}", .lines.join("\n"))]
+    Keys {
+        /// Number of such keys.
+        count: usize,
+        /// A line for each key with its reason, and a last one if the list is incomplete.
+        lines: Vec<String>,
+    },
+    /// A record outside of the keys belongs to a newer Redis, or to a fork.
+    #[error("RDB opcode {0} belongs to a newer Redis or to a fork; use `tandem copy` instead")]
+    Opcode(u8),
+    /// Valkey has saved the data while it had only a part of some slots.
+    #[error("the source was importing slots; let that migration end, and take a new snapshot")]
+    SlotImport,
     /// A value belongs to a newer Redis, or to a fork.
-    #[error("RDB type {0} belongs to a newer Redis or to a fork; delete the key at the source")]
+    #[error(
+        "RDB type {0} belongs to a newer Redis or to a fork; use `tandem copy`, or delete the key at the source"
+    )]
     Type(u8),
+    /// A value is a sparse array.
+    #[error("the type `array` is not supported; delete the key at the source")]
+    Array,
     /// A value belongs to a module, by the name of its type and the version of its encoding.
     #[error("the module type `{0}` in version {1} is not supported; delete the key at the source")]
     Module(String, u64),
     /// A document or a filter cannot be stored, for this reason.
     #[error("{0}")]
     Value(String),
-    /// A member of this key has an expiry that was set with `EXPIREMEMBER`.
+    /// A member of a key has an expiry that was set with `EXPIREMEMBER`.
     #[error(
-        "the key `{}` has members that expire by KeyDB's EXPIREMEMBER; wait for their expiry or delete the key, \
-         and save again",
-        .0.escape_ascii()
+        "it has members that expire by KeyDB's EXPIREMEMBER; wait for their expiry or delete the key, and save again"
     )]
-    MemberExpiry(Vec<u8>),
+    MemberExpiry,
     /// A string or an element of this many bytes does not fit in a record.
     #[error("a value of {0} bytes exceeds the limit of {RECORD_BYTES_MAX}; split it at the source")]
     TooLarge(usize),
@@ -50,6 +64,8 @@ pub enum RdbError {
 pub(crate) struct Reader<R> {
     pub(crate) input: R,
     pub(crate) checksum: u64,
+    /// Unread bytes of the string that was too large.
+    refused: u64,
 }
 
 /// A length, or the encoding of a string.
@@ -60,7 +76,11 @@ enum Length {
 
 impl<R: Read> Reader<R> {
     pub(crate) fn new(input: R) -> Self {
-        Self { input, checksum: 0 }
+        Self {
+            input,
+            checksum: 0,
+            refused: 0,
+        }
     }
 
     pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], RdbError> {
@@ -80,7 +100,7 @@ impl<R: Read> Reader<R> {
     }
 
     fn take(&mut self, count: u64) -> Result<Vec<u8>, RdbError> {
-        let count = bounded(count)?;
+        let count = bounded(count).inspect_err(|_| self.refused = count)?;
         let mut bytes = Vec::new();
         while bytes.len() < count {
             let start = bytes.len();
@@ -123,12 +143,31 @@ impl<R: Read> Reader<R> {
             Length::Encoding(1) => integer(i16::from_le_bytes(self.array()?).into()),
             Length::Encoding(2) => integer(i32::from_le_bytes(self.array()?)),
             Length::Encoding(3) => {
-                let (packed, length) = (self.length()?, bounded(self.length()?)?);
+                let packed = self.length()?;
+                let length = bounded(self.length()?).inspect_err(|_| self.refused = packed)?;
                 let string = decompress(&self.take(packed)?, length);
                 string.ok_or(RdbError::Invalid("compressed string"))
             }
             Length::Encoding(_) => Err(RdbError::Invalid("string encoding")),
         }
+    }
+
+    /// Skips a string of any size.
+    pub(crate) fn skip_string(&mut self) -> Result<(), RdbError> {
+        match self.string() {
+            Err(RdbError::TooLarge(_)) => self.skip_refused(),
+            read => read.map(drop),
+        }
+    }
+
+    /// Skips the string that was too large, if there was one.
+    pub(crate) fn skip_refused(&mut self) -> Result<(), RdbError> {
+        while self.refused > 0 {
+            let count = self.refused.min(PART_BYTES as u64);
+            self.take(count)?;
+            self.refused -= count;
+        }
+        Ok(())
     }
 
     /// Reads a string of this `length`, which may exceed a record, and passes it to `take` in parts.

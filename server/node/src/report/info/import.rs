@@ -1,6 +1,7 @@
 //! The fields of `INFO replication` during an import from Redis.
 
 use super::text::field;
+use crate::import::usage::SEARCH_INDEXES;
 use crate::instance::Instance;
 use crate::instance::import_state::{Marker, Phase};
 
@@ -39,6 +40,11 @@ pub(super) fn about_master(instance: &Instance, out: &mut String) {
     field(out, "import_state", progress.phase.name());
     if let Some(error) = progress.error {
         field(out, "import_error", error);
+    }
+    let mut warnings = Vec::from_iter(progress.has_search_indexes.then_some(SEARCH_INDEXES));
+    warnings.extend(progress.command_warning.as_deref());
+    if !warnings.is_empty() {
+        field(out, "import_warning", warnings.join("; "));
     }
     field(out, "import_loaded_keys", progress.keys);
     field(out, "import_full_syncs", progress.full_syncs);

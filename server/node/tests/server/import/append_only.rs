@@ -116,7 +116,7 @@ fn a_damaged_file_changes_nothing() {
         (SNAPSHOT[..20].to_vec(), "cut off"),
         (
             member_expiry.to_vec(),
-            "`s` has members that expire by KeyDB's EXPIREMEMBER",
+            "`s` in database 0: it has members that expire by KeyDB's EXPIREMEMBER",
         ),
         (after_set(&set[..26]), "cut off in the command at byte 27"),
         (after_set(b"#TS:17"), "cut off in the command at byte 27"),

@@ -21,7 +21,8 @@ pub(super) fn accept(listener: &TcpListener) -> (Client, Value) {
     let mut link = Client::accept(listener);
     // The answers are sent first, so that no heartbeat comes between the requests.
     link.send(b"+OK\r\n+OK\r\n-ERR Unrecognized REPLCONF option: version\r\n");
-    let [_, _, version, request] = [(); 4].map(|()| link.reply());
+    link.send(b"$25\r\ncmdstat_FT.SEARCH:calls=7\r\n");
+    let [_, _, version, _, request] = [(); 5].map(|()| link.reply());
     let announced = ["REPLCONF", "version", "9.0.0"].map(bulk);
     assert_eq!(version, Value::Array(announced.to_vec()));
     (link, request)
@@ -33,7 +34,7 @@ pub(super) fn encode(lines: &[&str]) -> Vec<u8> {
 }
 
 impl Scripted {
-    /// Starts an import and sends these bytes of [`SNAPSHOT`].
+    /// Starts an import and sends these bytes, which are a part of [`SNAPSHOT`] or a longer snapshot.
     fn start(sent: &[u8]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = listener
@@ -44,7 +45,8 @@ impl Scripted {
         let site = Site::start(&[]);
         site.client().ok(&["TANDEM", "IMPORT", "127.0.0.1", &port]);
         let (mut link, _) = accept(&listener);
-        link.send(format!("+FULLRESYNC id 0\r\n\n${}\r\n", SNAPSHOT.len()).as_bytes());
+        let size = SNAPSHOT.len().max(sent.len());
+        link.send(format!("+FULLRESYNC id 0\r\n\n${size}\r\n").as_bytes());
         link.send(sent);
         Self {
             site,
@@ -315,4 +317,20 @@ fn users_can_be_changed_during_an_import() {
         .site
         .client()
         .expect(&[("ACL SETUSER shop on", "OK"), ("ACL DELUSER shop", "1")]);
+}
+
+#[test]
+fn an_import_warns_of_indexes_and_commands_that_tandem_lacks() {
+    let search_module = b"REDIS0015\xf7\x81\x7e\xdf\xe2\x9d\xd7\xb1\xd0\x18\x02\x01";
+    let commands = "the source has run commands that Tandem lacks: FT.SEARCH (7)";
+    let both = format!("the source has search indexes, which Tandem lacks; {commands}");
+    for (indexes, expected) in [
+        (&b"\x02\0\0"[..], commands),
+        (&b"\x02\x01\x05\x01i\0"[..], both.as_str()),
+    ] {
+        let source = Scripted::start(&[&search_module[..], indexes, &SNAPSHOT[9..]].concat());
+        wait_for_state(&source.site, "streaming");
+        let warning = source.site.client().info("replication", "import_warning");
+        assert_eq!(warning.as_deref(), Some(expected));
+    }
 }

@@ -1,0 +1,82 @@
+//! Finds the commands that the source of a migration has run and that Tandem lacks, from `INFO commandstats`.
+
+use std::collections::BTreeMap;
+use tandem_proto::command::lookup;
+
+/// The warning about a source with search indexes.
+pub const SEARCH_INDEXES: &str = "the source has search indexes, which Tandem lacks";
+
+/// Commands with which administrators, replicas and `tandem copy` look after the source. Applications do not miss them.
+const ADMINISTRATIVE: [&str; 17] = [
+    "applybatch",
+    "backup",
+    "cluster",
+    "clusterx",
+    "compact",
+    "disk",
+    "flushbackup",
+    "ft._list",
+    "module",
+    "namespace",
+    "perflog",
+    "pollupdates",
+    "search.clusterrefresh",
+    "search.clusterset",
+    "stats",
+    "timeseries.refreshcluster",
+    "trimslots",
+];
+
+/// Returns a warning if these replies to `INFO commandstats` count calls of commands that Tandem lacks.
+pub fn missing_commands<'i>(replies: impl IntoIterator<Item = &'i str>) -> Option<String> {
+    let mut missing = BTreeMap::<String, u64>::new();
+    let lines = replies.into_iter().flat_map(str::lines);
+    for (name, calls) in lines.filter_map(successful_calls) {
+        if calls > 0 && is_missing(&name.to_lowercase()) {
+            let total = missing
+                .entry(name.to_uppercase().replace('|', " "))
+                .or_default();
+            *total = total.saturating_add(calls);
+        }
+    }
+    let counted = missing
+        .iter()
+        .map(|(name, calls)| format!("{} ({calls})", name.escape_debug()));
+    let list = counted.collect::<Vec<_>>().join(", ");
+    (!list.is_empty()).then(|| format!("the source has run commands that Tandem lacks: {list}"))
+}
+
+/// Parses a line such as `cmdstat_get:calls=3,usec=9,failed_calls=1`.
+fn successful_calls(line: &str) -> Option<(&str, u64)> {
+    let (name, counters) = line.strip_prefix("cmdstat_")?.split_once(':')?;
+    let counter = |prefix: &str| {
+        let text = counters.split(',').find_map(|it| it.strip_prefix(prefix))?;
+        text.parse::<u64>().ok()
+    };
+    let failed = counter("failed_calls=").unwrap_or(0);
+    Some((name, counter("calls=")?.saturating_sub(failed)))
+}
+
+fn is_missing(name: &str) -> bool {
+    let (command, subcommand) = name.split_once('|').unwrap_or((name, ""));
+    // Servers send each other the commands with an underscore.
+    if command.starts_with('_') || ADMINISTRATIVE.contains(&command) {
+        return false;
+    }
+    lookup(command.as_bytes()).is_none_or(|spec| {
+        let known = spec.subcommands();
+        !subcommand.is_empty() && !known.is_empty() && known.iter().all(|it| it.name != subcommand)
+    })
+}
+
+#[test]
+fn only_successful_calls_of_missing_commands_are_reported() {
+    let harmless = "cmdstat_get:calls=9\r\ncmdstat_client|id:calls=1\r\ncmdstat_FT._LIST:calls=1\r\n\
+        cmdstat_TS.ADD:calls=2,failed_calls=2\r\ncmdstat__fetch_meta:calls=1\r\n";
+    assert_eq!(missing_commands([harmless]), None);
+    let node = "cmdstat_FT.SEARCH:calls=3,failed_calls=1\r\ncmdstat_client|new:calls=1\r\n";
+    assert_eq!(
+        missing_commands([harmless, node, node]).as_deref(),
+        Some("the source has run commands that Tandem lacks: CLIENT NEW (2), FT.SEARCH (4)")
+    );
+}
