@@ -23,8 +23,7 @@ use tokio::io::{
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-const NAME_REMEDY: &str =
-    "use a name that the certificate has, or rediss://HOST:PORT?ssl_check_hostname=false";
+const NAME_REMEDY: &str = "use a name that the certificate has, or give the server's CA and use rediss://HOST:PORT?ssl_check_hostname=false";
 /// Longest reply to the question whether a server is Tandem.
 const REPLY_BYTES_MAX: u64 = 256;
 

@@ -143,3 +143,31 @@ fn a_source_that_refuses_info_is_not_taken_for_a_whole_master() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs Redis 8 and Valkey 9"]
+fn nodes_that_announce_addresses_may_have_the_certificate_of_the_endpoint() -> Result<()> {
+    let _story = Story::begin();
+    let directory = tempfile::tempdir()?;
+    let public = directory.path().join("public");
+    Authority::new()?.write(&public, "localhost")?;
+    let port = ports::free()?;
+    let options = format!(
+        "--cluster-enabled yes --cluster-port {} --cluster-announce-ip 127.0.0.1 --tls-port {port} \
+         --tls-auth-clients no --tls-cert-file {1}/tls.crt --tls-key-file {1}/tls.key",
+        ports::free()?,
+        public.display()
+    );
+    let redis = Redis::start_current(&options.split(' ').collect::<Vec<_>>());
+    let source = Instance::at(redis.port);
+    ask::<()>(source, "ACL SETUSER reader on >p@ss ~* &* +@all")?;
+    ask::<()>(source, "CLUSTER ADDSLOTSRANGE 0 16383")?;
+    wait_for("the cluster", TIMEOUT, || {
+        Ok(ask::<()>(source, "SET k v").ok())
+    })?;
+    let target = Server::start(&[])?;
+    let words = format!("copy rediss://reader@localhost:{port} --no-follow");
+    let (is_copied, text) = run(directory.path(), target.instance(), &words)?;
+    ensure!(is_copied && target.instance().keys()? == 1, text);
+    Ok(())
+}

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::fmt;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -27,6 +28,8 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Server {
     /// Host and port.
     pub address: String,
+    /// The host that the user has named. The address can change to that of another node of the same cluster.
+    given_host: String,
     url: Option<Url>,
 }
 
@@ -42,8 +45,29 @@ impl Server {
             Some(Url { host, port, .. }) => format!("{host}:{port}"),
             None => text.to_owned(),
         };
-        Ok(Self { address, url })
+        let given_host = host_of(&address).to_owned();
+        Ok(Self {
+            address,
+            given_host,
+            url,
+        })
     }
+
+    /// Returns the likelier name in its certificate, and the other one that is accepted. The nodes of a hosted cluster
+    /// announce IP addresses, and share the certificate of its endpoint.
+    fn certified_names(&self) -> (&str, Option<&str>) {
+        let given = self.given_host.as_str();
+        match host_of(&self.address) {
+            host if host == given => (host, None),
+            host if host.parse::<IpAddr>().is_ok() => (given, Some(host)),
+            host => (host, Some(given)),
+        }
+    }
+}
+
+fn host_of(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_matches(['[', ']'])
 }
 
 /// Parses a [`Server`]. Unlike clap's own errors, it does not repeat the text, which can contain a password.
@@ -165,24 +189,28 @@ impl Endpoint {
     }
 
     async fn open(&self) -> Result<Connection> {
-        let Server { address, url } = &self.server;
+        let Server { address, url, .. } = &self.server;
         let url = url.as_ref().filter(|url| url.is_encrypted);
         if url.is_none() && self.tls_dir.is_none() {
             return Ok(Connection::new(tandem_client::connect(address).await?));
         }
-        let host = address
-            .rsplit_once(':')
-            .map_or(&**address, |(host, _)| host);
-        let (host, naming) = (
-            host.trim_matches(['[', ']']),
-            url.map_or(Naming::HostOrOwn, |url| url.naming),
-        );
+        let naming = url.map_or(Naming::HostOrOwn, |url| url.naming);
+        let (name, other_name) = self.server.certified_names();
         let trust = self.trust()?;
-        Ok(Connection::new(
-            trust
-                .connect(host, naming, tandem_client::connect(address).await?)
-                .await?,
-        ))
+        let socket = tandem_client::connect(address).await?;
+        let mut session = trust
+            .connect(name, naming, socket)
+            .await
+            .map(Connection::new);
+        if let Some(name) = other_name.filter(|_| session.is_err()) {
+            let socket = tandem_client::connect(address).await?;
+            session = self
+                .trust()?
+                .connect(name, naming, socket)
+                .await
+                .map(Connection::new);
+        }
+        Ok(session?)
     }
 
     fn trust(&self) -> Result<Trust> {
