@@ -10,6 +10,7 @@
 //! changes       learns which keys have changed
 //! messages      its subscriptions
 //! checks        what the two servers must be like
+//! survey        reports the data and commands that the target lacks
 //! succession    what the servers record about a hand-over
 //! settings      copies the settings and scripts of a hand-over
 //! hand_over     moves the clients of a single master to a cluster
@@ -26,4 +27,5 @@ pub(crate) mod run;
 mod settings;
 mod state;
 mod succession;
+mod survey;
 mod transfer;

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
-use tandem_operator_core::view;
-use tandem_proto::Code;
 use tandem_proto::value::Value;
 
 use crate::exchange::{Request, errors, info_field};
@@ -12,6 +10,9 @@ use crate::keyspace::remote::{Remote, Scan};
 
 /// Number of keys of the target that are looked up in the source before a copy resumes.
 const SAMPLE_KEYS: usize = 500;
+
+/// Most databases of Kvrocks that are searched for keys.
+const DATABASES_MAX: u32 = 1024;
 
 /// The key that the target of a hand-over has until it has taken over. No repair deletes it.
 pub(super) const MARK: &[u8] = b"tandem:growing";
@@ -69,6 +70,9 @@ pub(super) async fn ensure_related(source: &mut Remote, target: &mut Remote) -> 
 
 /// Returns the numbers of the source's other databases that have keys; `None` if it does not tell.
 pub(super) async fn other_databases(source: &mut Remote) -> Result<Option<BTreeSet<String>>> {
+    if source.dialect.is_kvrocks {
+        return other_databases_of_kvrocks(source).await.map(Some);
+    }
     let own = source.database.to_string();
     let other = |line: &str| {
         let (number, counts) = line.strip_prefix("db")?.split_once(":keys=")?;
@@ -85,37 +89,31 @@ pub(super) async fn other_databases(source: &mut Remote) -> Result<Option<BTreeS
         .then(|| lines.filter_map(other).collect()))
 }
 
-/// Names the data of the source that this copy does not include.
-pub(super) async fn report_the_rest(source: &mut Remote) -> Result<()> {
-    let others = other_databases(source).await?;
-    if others.is_none() {
-        view::put(
-            "note: the source refuses INFO, so it is unknown whether other databases have keys too\n",
-        );
+/// Looks into each database, because `INFO keyspace` has only the counts of an earlier scan.
+async fn other_databases_of_kvrocks(source: &mut Remote) -> Result<BTreeSet<String>> {
+    let mut others = BTreeSet::new();
+    if !source.obeys_select().await? {
+        return Ok(others);
     }
-    for number in others.unwrap_or_default() {
-        view::put(&format!(
-            "note: database {number} has keys too; copy it with --database {number}\n"
-        ));
+    let own = source.database;
+    for number in (0..DATABASES_MAX).filter(|number| *number != own) {
+        let number = number.to_string();
+        if source
+            .call(&["SELECT", &number])
+            .await?
+            .as_error()
+            .is_some()
+        {
+            break;
+        }
+        let mut scan = Scan::default();
+        while let Some(keys) = scan.next(source).await? {
+            if !keys.is_empty() {
+                others.insert(number);
+                break;
+            }
+        }
     }
-    let server = source.info("server").await?.unwrap_or_default();
-    if info_field(&server, "pika_version").is_some() {
-        // Pika's `INFO keyspace` shows the counts of its last scan, if there was one.
-        view::put(
-            "note: with Pika, the copy cannot detect other databases, HyperLogLogs, or names that have several types; \
-             see docs/migrate/pika.md\n",
-        );
-    }
-    let functions = source.call(&["FUNCTION", "LIST"]).await?;
-    if functions.as_elements().is_some_and(|all| !all.is_empty()) {
-        view::put("note: the source has functions; load them with FUNCTION LOAD\n");
-    } else if functions
-        .to_refusal()
-        .is_some_and(|refusal| refusal.code == Code::NoPerm || source.dialect.has_expiry_time)
-    {
-        view::put(
-            "note: the source refuses FUNCTION LIST, so it is unknown whether it has functions\n",
-        );
-    }
-    Ok(())
+    source.ask(&["SELECT", &own.to_string()]).await?;
+    Ok(others)
 }

@@ -23,12 +23,13 @@ use tandem_proto::Address;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::changes::Feed;
-use super::checks::{MARK, ensure_current, ensure_empty, ensure_related, report_the_rest};
+use super::checks::{MARK, ensure_current, ensure_empty, ensure_related};
 use super::journal::{Cause, Journal};
 use super::messages::Method;
 use super::progress::Progress;
 use super::state::{State, StateFile};
 use super::succession;
+use super::survey::{self, Survey};
 use super::transfer::{Mode, copy_keys};
 use crate::eviction::Caches;
 use crate::exchange::Bytes;
@@ -48,6 +49,10 @@ const REWOUND: &str = "a group continues before its late entries, so it can get 
 pub(crate) struct CopyOptions {
     #[command(flatten)]
     pair: Pair,
+    /// Only report the data and commands of the source that Tandem lacks. No target is needed
+    #[arg(long, conflicts_with_all = ["state", "no_follow", "follow", "assume_notifications"])]
+    #[arg(conflicts_with_all = ["hand_over", "allow_deletions"])]
+    check: bool,
     /// File from which an interrupted copy resumes [default: tandem-copy-DATABASE.json]
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
@@ -134,6 +139,9 @@ impl Pass {
 
 /// Runs `tandem copy`.
 pub(crate) async fn run(options: CopyOptions) -> Result<ExitCode> {
+    if options.check {
+        return survey::check(options.pair).await;
+    }
     let hands_over = options.hand_over;
     let redirect_to = options.redirect_to.clone();
     let kept_settings = options.keep_settings.clone();
@@ -221,7 +229,7 @@ impl Copier {
         let journal = if options.hand_over {
             Journal::open(&mut source).await?
         } else {
-            report_the_rest(&mut source).await?;
+            Survey::of(&mut source, &mut target).await?.print();
             None
         };
         if options.hand_over && journal.is_none() {
@@ -339,11 +347,9 @@ impl Copier {
                 pass.report_flaws();
                 return Ok(false);
             } else if !self.is_written {
+                let survey = Survey::of(&mut self.source, &mut self.target).await?;
                 self.file.remove()?;
-                view::put(&format!(
-                    "verified: all {} keys are equal. Clients can move now.\n",
-                    pass.key_count
-                ));
+                survey.conclude(pass.key_count);
                 return Ok(true);
             }
         }

@@ -184,13 +184,27 @@ impl Remote {
             "{address} can expire fields of hashes, but refuses HPEXPIRETIME, which reads their times; allow it"
         );
         if database != 0 {
-            ensure!(
-                !remote.dialect.is_kvrocks,
-                "{address} is Kvrocks, which ignores SELECT; use database 0, and a namespace's token as the password"
-            );
             remote.ask(&["SELECT", &database.to_string()]).await?;
+            ensure!(
+                !remote.dialect.is_kvrocks || remote.obeys_select().await?,
+                "{address} is Kvrocks without `redis-databases`, which ignores SELECT; use database 0, and a \
+                 namespace's token as the password"
+            );
         }
         Ok(remote)
+    }
+
+    /// Whether a Kvrocks has numbered databases, as it can since 2.15. It then shows them in place of namespaces.
+    pub(crate) async fn obeys_select(&mut self) -> Result<bool> {
+        let name = "redis-databases";
+        let setting = self.call(&["CONFIG", "GET", name]).await?;
+        if let Some(count) = field(&setting, name).and_then(Value::as_integer) {
+            return Ok(count > 0);
+        }
+        let client = self.call(&["CLIENT", "INFO"]).await?;
+        let selected = format!("db={}", self.database);
+        let mut fields = client.as_str().unwrap_or_default().split_whitespace();
+        Ok(fields.any(|it| it == selected))
     }
 
     /// Whether the server is a node of a cluster. Hosted services refuse many commands, so there are three ways to ask.
@@ -304,7 +318,10 @@ impl Remote {
         let namespaces: Vec<_> = String::from_utf8_lossy(clients.as_bytes().unwrap_or_default())
             .lines()
             .filter(|line| line.contains(&name))
-            .filter_map(|line| line.split(' ').find(|it| it.starts_with("namespace=")))
+            .filter_map(|line| {
+                line.split(' ')
+                    .find(|it| it.starts_with("namespace=") || it.starts_with("db="))
+            })
             .map(str::to_owned)
             .collect();
         Ok(matches!(&namespaces[..], [ours, theirs] if ours == theirs))

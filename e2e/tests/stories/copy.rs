@@ -4,6 +4,7 @@ mod files;
 mod hosted;
 mod late;
 mod pika;
+mod survey;
 
 use std::fs;
 use std::path::{Path, PathBuf};
