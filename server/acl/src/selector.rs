@@ -200,7 +200,7 @@ impl Selector {
             return Err(Denial::Command);
         }
         for keys in named.spec.keys {
-            let needed = needed(named.spec.id, keys.access, args);
+            let needed = needed(named.access(keys.access, args));
             let is_allowed = |key| self.patterns(needed).any(|one| matches(one, key));
             if let Some(at) = keys.indexes(args).find(|at| !is_allowed(args[*at])) {
                 return Err(Denial::Key(at));
@@ -268,11 +268,8 @@ fn is_one_of(arg: &[u8], words: &[&str]) -> bool {
 }
 
 /// Returns the permissions that a command needs on a key. For 0, either permission is sufficient.
-fn needed(id: CommandId, access: Access, args: &[&[u8]]) -> u8 {
-    let has = |from, words: &[&str]| args.iter().skip(from).any(|arg| is_one_of(arg, words));
+fn needed(access: Access) -> u8 {
     match access {
-        _ if id == CommandId::Set && has(3, &["get"]) => BOTH,
-        _ if id == CommandId::BitField && !has(2, &["set", "incrby"]) => READ,
         Access::Look | Access::Channel => 0,
         Access::Read => READ,
         Access::ReadUpdate | Access::Take => BOTH,

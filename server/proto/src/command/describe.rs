@@ -349,7 +349,16 @@ fn get_keys(
         return reply.error("ERR Invalid number of arguments specified for command");
     }
     let keys = spec.keys_with_access(command);
-    match keys.clone().count() {
+    let is_miscounted = spec.keys.iter().any(|keys| {
+        matches!(keys.position, KeyPosition::Counted { .. })
+            && keys.indexes(command).next().is_none()
+    });
+    let count = if is_miscounted {
+        0
+    } else {
+        keys.clone().count()
+    };
+    match count {
         0 if spec.flags.contains(Flags::NO_MANDATORY_KEYS) => reply.array(0),
         0 if spec.flags.contains(Flags::MOVABLE_KEYS) => {
             reply.error("ERR Invalid arguments specified for command");
@@ -357,7 +366,8 @@ fn get_keys(
         0 => reply.error("ERR The command has no key arguments"),
         count => {
             reply.array(count);
-            keys.for_each(|(key, access)| write(key, access, reply));
+            let named = Named::of(spec, command);
+            keys.for_each(|(key, access)| write(key, named.access(access, command), reply));
         }
     }
 }

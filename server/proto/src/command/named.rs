@@ -2,9 +2,10 @@
 
 use super::flags::Flags;
 use super::index::lookup;
+use super::keys::Access;
 use super::rules::Rules;
 use super::subcommand::{Chosen, Subcommand};
-use super::table::{CommandSpec, all};
+use super::table::{CommandId, CommandSpec, all};
 use std::borrow::Cow;
 
 /// A command, or one of its subcommands.
@@ -87,6 +88,29 @@ impl Named {
     /// Whether it changes keys or functions.
     pub fn is_write(self) -> bool {
         self.has(Flags::WRITE) || self.has_rule(Rules::CHANGES_FUNCTIONS)
+    }
+
+    /// Returns how a call with `args` uses a key for which the table declares this access.
+    pub fn access(self, declared: Access, args: &[&[u8]]) -> Access {
+        const CONDITIONS: &[&str] = &["ifeq", "ifne", "ifdeq", "ifdne"];
+        let has = |from: usize, words: &[&str]| {
+            let mut options = args.iter().skip(from);
+            options.any(|arg| {
+                words
+                    .iter()
+                    .any(|word| arg.eq_ignore_ascii_case(word.as_bytes()))
+            })
+        };
+        match self.spec.id {
+            CommandId::Set if has(3, &["get"]) => Access::ReadUpdate,
+            CommandId::Set if has(3, CONDITIONS) => Access::Update,
+            CommandId::DelEx if !has(2, CONDITIONS) => Access::Remove,
+            CommandId::BitField if !has(2, &["set", "incrby"]) => Access::Read,
+            CommandId::XGroup if self.is_one_of(&["create", "createconsumer"]) => Access::Insert,
+            CommandId::XGroup if self.is_one_of(&["destroy", "delconsumer"]) => Access::Delete,
+            CommandId::XGroup => Access::Update,
+            _ => declared,
+        }
     }
 
     /// Returns the name in lower case.
