@@ -129,7 +129,7 @@ pub fn run(
     if !matches!(
         flow,
         Flow::Spawn(_) | Flow::Blocked(_) | Flow::AwaitReply | Flow::RetryAfter(_)
-    ) && !session.takes_reply()
+    ) && !session.end_command()
     {
         let is_message = session.transaction.is_none()
             && output.get(before) != Some(&b'-')

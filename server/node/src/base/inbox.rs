@@ -89,6 +89,8 @@ pub struct Ticket {
 
 #[derive(Debug)]
 pub struct Inbox {
+    /// Number of the worker, from 0.
+    pub worker: usize,
     messages: Mutex<Vec<Message>, order::Innermost>,
     waiting: AtomicBool,
     publication_bytes: AtomicUsize,
@@ -98,16 +100,17 @@ pub struct Inbox {
 }
 
 /// Creates a poll and an inbox that wakes it. The server needs them before the worker exists.
-pub fn poll_with_inbox() -> io::Result<(Poll, Arc<Inbox>)> {
+pub fn poll_with_inbox(worker: usize) -> io::Result<(Poll, Arc<Inbox>)> {
     let poll = Poll::new()?;
-    let inbox = Inbox::new(Waker::new(poll.registry(), INBOX)?);
+    let inbox = Inbox::new(worker, Waker::new(poll.registry(), INBOX)?);
     Ok((poll, inbox))
 }
 
 impl Inbox {
     /// Creates an inbox that wakes its worker through `waker`.
-    pub fn new(waker: Waker) -> Arc<Self> {
+    pub fn new(worker: usize, waker: Waker) -> Arc<Self> {
         Arc::new(Self {
+            worker,
             messages: Mutex::new(Vec::new()),
             waiting: AtomicBool::new(false),
             publication_bytes: AtomicUsize::new(0),

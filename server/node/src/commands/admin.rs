@@ -58,9 +58,7 @@ pub(super) fn run(
         CommandId::Compact => return Ok(super::compact::run(server, args, reply)),
         CommandId::Hotkeys => super::hotkeys::run(server, args, reply),
         CommandId::Monitor => {
-            server
-                .monitors
-                .add(&context.session.inbox, context.session.ticket());
+            context.session.monitor(server);
             reply.ok();
         }
         CommandId::Latency => super::latency::run(server, args, reply),

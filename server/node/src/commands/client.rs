@@ -6,6 +6,7 @@ use super::caching;
 use crate::auth::login::check_text;
 use crate::base::inbox::Message;
 use crate::notify::tracking::Tracking;
+use crate::state::clients::Fields;
 use crate::state::pause::Paused;
 use crate::state::server::Server;
 use crate::state::session::{Replies, Session};
@@ -163,7 +164,10 @@ fn list(server: &Server, session: &Session, filters: &[&[u8]], reply: &mut Reply
     };
     let text: String = clients
         .iter()
-        .map(|(id, client)| client.line(*id, server.frontend.blocked.get(*id).is_some()))
+        .map(|(id, client)| {
+            let is_blocked = server.frontend.blocked.get(*id).is_some();
+            client.line(*id, is_blocked, Fields::Extended)
+        })
         .collect();
     reply.verbatim(*b"txt", text.as_bytes());
 }

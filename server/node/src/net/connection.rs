@@ -9,6 +9,7 @@ use crate::state::server::Server;
 use crate::state::session::{Login, Session};
 use crate::state::turn::Turn;
 use std::io::{self, Read, Write};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
@@ -270,7 +271,7 @@ impl Connection {
         !self.is_held()
             && session.subscriptions.is_none()
             && session.feed.outlet.is_none()
-            && ((!timeout.is_zero() && idle > timeout)
+            && ((!timeout.is_zero() && idle > timeout && !session.is_monitor())
                 || (self.leaving && session.transaction.is_none() && idle > LEAVING_IDLE)
                 || (session.access == Access::Administrator && idle > ADMIN_TIMEOUT))
     }
@@ -481,6 +482,8 @@ impl Connection {
             Ok(count) => {
                 self.input.filled += count;
                 self.traffic.0 += count as u64;
+                let live = &self.session.live;
+                live.input_bytes.fetch_add(count as u64, Relaxed);
                 self.eof |= count == 0;
                 // The end of the stream causes no further event, so reading continues until then.
                 self.readable = count == room || self.closed_at.is_some();
@@ -558,6 +561,8 @@ impl Connection {
                 Ok(count) => {
                     self.sent += count;
                     self.traffic.1 += count as u64;
+                    let live = &self.session.live;
+                    live.output_bytes.fetch_add(count as u64, Relaxed);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.drop_sent();

@@ -21,6 +21,7 @@ use slab::Slab;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tandem_proto::resp::Limits;
 
@@ -197,7 +198,7 @@ impl Worker {
         for write in writes {
             connection.session.awaited.writes.add(write);
         }
-        if connection.session.takes_reply() {
+        if connection.session.end_command() {
             connection.output.extend_from_slice(reply);
         }
         self.serve(ticket.index);
@@ -406,7 +407,8 @@ impl Worker {
             return;
         }
         let outcome = connection.send();
-        connection.session.activity.unsent = connection.unsent();
+        let unsent = connection.unsent() as u64;
+        connection.session.live.unsent.store(unsent, Relaxed);
         let (input, output) = connection.take_traffic();
         self.turn.traffic.input_bytes += input;
         self.turn.traffic.output_bytes += output;

@@ -1,12 +1,13 @@
 //! `MONITOR`: streams executed commands to clients.
 
 use crate::base::inbox::{Inbox, Message, Ticket};
-use std::fmt::{Display, Write as _};
+use crate::stats::command_log::redacted;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 use tandem_lock::Mutex;
-use tandem_proto::command::{CommandId, CommandSpec, Flags, Group};
+use tandem_proto::command::{CommandSpec, Flags};
 
 /// Limit of lines that wait for a worker, in bytes. Beyond it, commands are omitted.
 const WAITING_BYTES_MAX: usize = 32 << 20;
@@ -51,14 +52,9 @@ impl Monitors {
     }
 }
 
-/// Whether a command is shown. Administrative commands and those with passwords are not.
+/// Whether a command is shown when it ends. Administrative commands never are, and scripts are shown when they begin.
 pub fn is_shown(spec: &CommandSpec) -> bool {
-    !spec.flags.contains(Flags::ADMIN)
-        && !matches!(
-            spec.id,
-            CommandId::Auth | CommandId::Hello | CommandId::Migrate
-        )
-        && spec.group != Group::Scripting
+    !spec.flags.contains(Flags::ADMIN) && !spec.runs_script()
 }
 
 /// Formats a command as Redis does (`replicationFeedMonitors`).
@@ -67,9 +63,17 @@ fn line(database: u32, by: impl Display, args: &[&[u8]]) -> String {
     let now = now.unwrap_or_default();
     let (seconds, micros) = (now.as_secs(), now.subsec_micros());
     let mut line = format!("+{seconds}.{micros:06} [{database} {by}]");
-    for arg in args {
-        // Writing to a String cannot fail.
-        let _ = write!(line, " \"{}\"", arg.escape_ascii());
+    for arg in redacted(args) {
+        line.push_str(" \"");
+        for byte in arg {
+            match byte {
+                b'\'' => line.push('\''),
+                0x07 => line.push_str("\\a"),
+                0x08 => line.push_str("\\b"),
+                _ => line.extend(byte.escape_ascii().map(char::from)),
+            }
+        }
+        line.push('"');
     }
     line + "\r\n"
 }

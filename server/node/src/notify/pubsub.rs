@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn undelivered_messages_are_bounded() {
-        let (_poll, inbox) = crate::base::inbox::poll_with_inbox().expect("an event loop");
+        let (_poll, inbox) = crate::base::inbox::poll_with_inbox(0).expect("an event loop");
         let (pubsub, mut subscriptions) = (PubSub::default(), Subscriptions::default());
         let ticket = Ticket {
             index: 0,

@@ -342,7 +342,7 @@ fn serve(
         (io_threads(&config), binds.map(link).collect::<Vec<_>>())
     };
     let inbox_polls = (0..threads)
-        .map(|_| poll_with_inbox())
+        .map(poll_with_inbox)
         .collect::<std::io::Result<Vec<_>>>()?;
     let inboxes: Vec<_> = inbox_polls
         .iter()

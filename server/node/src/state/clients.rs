@@ -67,6 +67,20 @@ pub struct Live {
     pub buffered: AtomicU64,
     /// Bytes of replies not sent yet.
     pub unsent: AtomicU64,
+    /// Bytes received since the start of the connection.
+    pub input_bytes: AtomicU64,
+    /// Bytes sent since the start of the connection.
+    pub output_bytes: AtomicU64,
+    /// Number of completed commands, including those that scripts have called.
+    commands: AtomicU64,
+    /// Number of keys under `WATCH`.
+    pub watched: AtomicUsize,
+    /// Whether the client has sent `MONITOR`.
+    pub is_monitor: AtomicBool,
+    /// Whether the client has sent `READONLY`.
+    pub reads_replicas: AtomicBool,
+    /// Whether the client has sent `CLIENT NO-TOUCH ON`.
+    pub is_no_touch: AtomicBool,
     /// Size with which its buffers count towards `maxmemory-clients`.
     pub counted_bytes: AtomicUsize,
     /// Whether the client has sent `CLIENT NO-EVICT ON`.
@@ -90,6 +104,13 @@ impl Default for Live {
             queued_bytes: AtomicU64::default(),
             buffered: AtomicU64::default(),
             unsent: AtomicU64::default(),
+            input_bytes: AtomicU64::default(),
+            output_bytes: AtomicU64::default(),
+            commands: AtomicU64::default(),
+            watched: AtomicUsize::default(),
+            is_monitor: AtomicBool::default(),
+            reads_replicas: AtomicBool::default(),
+            is_no_touch: AtomicBool::default(),
             counted_bytes: AtomicUsize::default(),
             is_no_evict: AtomicBool::default(),
             is_postponed: AtomicBool::default(),
@@ -106,18 +127,34 @@ impl Live {
         self.command.store(named.number() as u32 + 1, Relaxed);
     }
 
+    /// Counts a completed command. Only one thread at a time runs the commands of a client.
+    #[inline]
+    pub fn count_command(&self) {
+        self.commands
+            .store(self.commands.load(Relaxed) + 1, Relaxed);
+    }
+
     /// Returns the time since the last command.
     pub fn idle(&self) -> Duration {
         let last = Duration::from_millis(self.last_ms.load(Relaxed));
         self.since.elapsed().saturating_sub(last)
     }
 
-    /// Returns the last command as `config|get`, empty before the first.
+    /// Returns the last command as `config|get`, or `NULL` before the first.
     pub fn command(&self) -> String {
         let number = self.command.load(Relaxed).checked_sub(1);
         let named = number.and_then(|number| Named::all().nth(number as usize));
-        named.map_or(String::new(), |named| named.name().into_owned())
+        named.map_or_else(|| "NULL".to_owned(), |named| named.name().into_owned())
     }
+}
+
+/// The fields in the description of a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fields {
+    /// Those of Redis 7.2. Older versions of go-redis refuse any other field in `CLIENT INFO` and `ACL LOG`.
+    Compatible,
+    /// Also those that later versions of Redis have added.
+    Extended,
 }
 
 impl Client {
@@ -136,12 +173,15 @@ impl Client {
     pub fn flags(&self, is_blocked: bool) -> String {
         let tracking = self.tracking.as_ref();
         let flags = [
+            ('O', self.live.is_monitor.load(Relaxed)),
             ('P', self.is_listening()),
             ('x', self.live.queued.load(Relaxed) >= 0),
             ('b', is_blocked || self.is_postponed()),
-            ('e', self.live.is_no_evict.load(Relaxed)),
             ('t', tracking.is_some()),
             ('B', tracking.is_some_and(|one| one.mode == Mode::Broadcast)),
+            ('r', self.live.reads_replicas.load(Relaxed)),
+            ('e', self.live.is_no_evict.load(Relaxed)),
+            ('T', self.live.is_no_touch.load(Relaxed)),
         ];
         let set = flags.into_iter().filter(|(_, is_set)| *is_set);
         let flags: String = set.map(|(flag, _)| flag).collect();
@@ -153,17 +193,30 @@ impl Client {
     }
 
     /// Formats the client as a line of `CLIENT LIST`.
-    pub fn line(&self, id: u64, is_blocked: bool) -> String {
+    pub fn line(&self, id: u64, is_blocked: bool, fields: Fields) -> String {
         let live = &self.live;
         let age = live.since.elapsed();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        let (buffered, unsent) = (live.buffered.load(Relaxed), live.unsent.load(Relaxed));
+        let buffered = live.buffered.load(Relaxed);
+        let unsent = live.unsent.load(Relaxed);
         let queued_bytes = live.queued_bytes.load(Relaxed);
+        let extended = |text: String| match fields {
+            Fields::Compatible => String::new(),
+            Fields::Extended => text,
+        };
+        let watch = extended(format!(" watch={}", live.watched.load(Relaxed)));
+        let totals = extended(format!(
+            " io-thread={} tot-net-in={} tot-net-out={} tot-cmds={}",
+            self.inbox.worker,
+            live.input_bytes.load(Relaxed),
+            live.output_bytes.load(Relaxed),
+            live.commands.load(Relaxed),
+        ));
         format!(
             "id={id} addr={} laddr={} fd={} name={} age={} idle={} flags={} db={} sub={} psub={} \
-             ssub={} multi={} qbuf={buffered} qbuf-free=0 argv-mem=0 multi-mem={queued_bytes} rbs={unsent} \
-             rbp={unsent} obl={unsent} oll=0 omem=0 tot-mem={} events=r cmd={} user={} redir={} \
-             resp={} lib-name={} lib-ver={}\n",
+             ssub={} multi={}{watch} qbuf={buffered} qbuf-free=0 argv-mem=0 multi-mem={queued_bytes} rbs={unsent} \
+             rbp={unsent} obl={unsent} oll=0 omem={unsent} tot-mem={} events=r cmd={} user={} redir={} \
+             resp={} lib-name={} lib-ver={}{totals}\n",
             self.address.peer,
             self.address
                 .local

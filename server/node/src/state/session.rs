@@ -6,7 +6,7 @@ mod queue;
 pub use parts::{Delivery, Login, Migration, Replies, Transaction, Watched, Watches};
 pub use queue::Queue;
 
-use super::clients::{Access, Address, Live};
+use super::clients::{Access, Address, Fields, Live};
 use super::server::Server;
 use crate::auth::account::Account;
 use crate::base::inbox::{Inbox, Ticket};
@@ -261,7 +261,23 @@ impl Session {
     pub fn describe(&self, server: &Server) -> String {
         self.show();
         let client = server.clients.get(self.id);
-        client.map_or_else(String::new, |client| client.line(self.id, false))
+        let fields = if server.style().has_extended_replies {
+            Fields::Extended
+        } else {
+            Fields::Compatible
+        };
+        client.map_or_else(String::new, |client| client.line(self.id, false, fields))
+    }
+
+    /// Makes the client receive the commands of all clients (`MONITOR`).
+    pub fn monitor(&self, server: &Server) {
+        self.live.is_monitor.store(true, Relaxed);
+        server.monitors.add(&self.inbox, self.ticket());
+    }
+
+    /// Whether the client has sent `MONITOR`.
+    pub fn is_monitor(&self) -> bool {
+        self.live.is_monitor.load(Relaxed)
     }
 
     /// Sets the options of `CLIENT TRACKING`.
@@ -292,9 +308,12 @@ impl Session {
         }
     }
 
-    /// Whether the reply to the completed command is sent.
+    /// Notes the end of a command. Returns whether its reply is sent.
     #[inline]
-    pub fn takes_reply(&mut self) -> bool {
+    pub fn end_command(&mut self) -> bool {
+        if !self.activity.is_postponed {
+            self.live.count_command();
+        }
         let takes = self.activity.replies == Replies::On;
         if self.activity.replies == Replies::Skipping {
             self.activity.replies = Replies::On;
@@ -355,7 +374,7 @@ impl Session {
     fn stop_listening(&mut self, server: &Server) {
         self.set_tracking(server, None);
         let ticket = self.ticket();
-        if server.monitors.is_active() {
+        if self.live.is_monitor.swap(false, Relaxed) {
             server.monitors.remove(ticket);
         }
         let Some(mut subscriptions) = self.subscriptions.take() else {
@@ -386,7 +405,10 @@ impl Session {
         let queued_bytes = transaction.map_or(0, |one| one.bytes as u64);
         live.queued_bytes.store(queued_bytes, Relaxed);
         live.buffered.store(self.activity.buffered as u64, Relaxed);
-        live.unsent.store(self.activity.unsent as u64, Relaxed);
+        live.watched.store(self.watched.len(), Relaxed);
+        live.reads_replicas
+            .store(self.route.reads_replicas, Relaxed);
+        live.is_no_touch.store(self.is_no_touch, Relaxed);
         live.is_postponed.store(self.activity.is_postponed, Relaxed);
         let last = self.last_at.duration_since(live.since);
         live.last_ms.store(last.as_millis() as u64, Relaxed);

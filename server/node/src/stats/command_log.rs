@@ -59,11 +59,10 @@ const ARG_BYTES_MAX: usize = 128;
 /// Replaces passwords, as in Redis.
 const REDACTED: &[u8] = b"(redacted)";
 
-/// Returns the arguments to be recorded. They are shortened as in Redis, and passwords are
-/// redacted: all arguments of `AUTH` and `ACL`, arguments after the word AUTH in other commands,
-/// the values of secret keys, and the URL of an import.
-fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
-    let is = |at: usize, word: &str| {
+/// Returns the arguments without passwords. It redacts all arguments of `AUTH` and `ACL`, arguments after the word AUTH
+/// in other commands, the values of secret keys, and the URL of an import.
+pub fn redacted<'a>(args: &'a [&'a [u8]]) -> impl Iterator<Item = &'a [u8]> {
+    let is = move |at: usize, word: &str| {
         args.get(at)
             .is_some_and(|arg| arg.eq_ignore_ascii_case(word.as_bytes()))
     };
@@ -72,6 +71,17 @@ fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
         .any(|name| is(0, name));
     let sets_keys = is(0, "config") && is(1, "set");
     let mut is_behind_option = is(0, "auth") || is(0, "acl") || is(0, "dup");
+    args.iter().enumerate().map(move |(at, arg)| {
+        let is_hidden = (at > 0 && is_behind_option)
+            || (sets_keys && at >= 3 && at % 2 == 1 && is_secret(args[at - 1]))
+            || (is(0, "tandem") && is(1, "import") && arg.contains(&b'/'));
+        is_behind_option |= takes_option && (is(at, "auth") || is(at, "auth2"));
+        if is_hidden { REDACTED } else { *arg }
+    })
+}
+
+/// Returns the arguments to be recorded: redacted, and shortened as in Redis.
+fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
     // The note about omitted arguments counts as one of them.
     let count = if args.len() > ARGS_MAX {
         ARGS_MAX - 1
@@ -79,19 +89,16 @@ fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
         args.len()
     };
     let mut kept = Vec::with_capacity(count + 1);
-    for (at, arg) in args.iter().enumerate().take(count) {
-        let is_secret_value = (sets_keys && at >= 3 && at % 2 == 1 && is_secret(args[at - 1]))
-            || (is(0, "tandem") && is(1, "import") && arg.contains(&b'/'));
-        kept.push(if (at > 0 && is_behind_option) || is_secret_value {
-            REDACTED.to_vec()
-        } else if let Some((head, rest)) = arg.split_at_checked(ARG_BYTES_MAX)
-            && !rest.is_empty()
-        {
-            [head, format!("... ({} more bytes)", rest.len()).as_bytes()].concat()
-        } else {
-            arg.to_vec()
-        });
-        is_behind_option |= takes_option && (is(at, "auth") || is(at, "auth2"));
+    for arg in redacted(args).take(count) {
+        kept.push(
+            if let Some((head, rest)) = arg.split_at_checked(ARG_BYTES_MAX)
+                && !rest.is_empty()
+            {
+                [head, format!("... ({} more bytes)", rest.len()).as_bytes()].concat()
+            } else {
+                arg.to_vec()
+            },
+        );
     }
     if count < args.len() {
         kept.push(format!("... ({} more arguments)", args.len() - count).into_bytes());

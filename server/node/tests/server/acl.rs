@@ -262,6 +262,7 @@ fn requirepass_restores_the_default_user_and_no_password_is_shown() {
         ("ACL SETUSER app on >secret2", "OK"),
         ("PING", "PONG"),
     ]);
+    assert!(monitor.next_line().ends_with(r#""AUTH" "(redacted)""#));
     assert!(monitor.next_line().ends_with("\"PING\""));
     assert!(admin.line("AUTH app secret").starts_with("WRONGPASS"));
     assert!(

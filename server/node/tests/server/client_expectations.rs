@@ -198,7 +198,7 @@ fn client_list_has_redis_fields_and_filters() {
     let line = client.text(&["CLIENT", "LIST", "ID", &own.to_string()]);
     for field in [
         format!("id={own} addr=127.0.0.1:"),
-        " flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 qbuf=".to_owned(),
+        " flags=N db=0 sub=0 psub=0 ssub=0 multi=-1 watch=0 qbuf=".to_owned(),
         " cmd=client|list user=default redir=-1 resp=2 ".to_owned(),
     ] {
         assert!(line.contains(&field), "{field} is not in {line}");
@@ -327,4 +327,26 @@ fn an_http_request_ends_the_connection_before_its_body() {
     }
     site.client()
         .expect(&[("AUTH word", "OK"), ("EXISTS from-web", "0")]);
+}
+
+#[test]
+fn the_access_to_a_key_depends_on_the_options() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    for (command, expected) in [
+        ("SET k get", "[[k [OW update]]]"),
+        ("SET k v IFEQ old", "[[k [RW update]]]"),
+        ("SET k v GET", "[[k [RW access update]]]"),
+        ("DELEX k", "[[k [RM delete]]]"),
+        ("DELEX k IFEQ old", "[[k [RW delete]]]"),
+        ("BITFIELD k GET u8 0", "[[k [RO access]]]"),
+        ("XGROUP DESTROY k g", "[[k [RW delete]]]"),
+        (
+            "ZINTERSTORE k 9 a",
+            "ERR Invalid arguments specified for command",
+        ),
+    ] {
+        let line = format!("COMMAND GETKEYSANDFLAGS {command}");
+        assert_eq!(client.line(&line), expected, "{command}");
+    }
 }

@@ -1,4 +1,4 @@
-//! The filters of `CLIENT LIST` and `CLIENT KILL`. The replies are those of Redis 8.8, or of Valkey 9.1 for filters
+//! The fields and filters of `CLIENT LIST` and `CLIENT KILL`. The replies are those of Redis 8.8, or of Valkey 9.1 for filters
 //! that only it has.
 
 use super::support::{Client, Site, until};
@@ -116,4 +116,59 @@ fn an_invalid_filter_closes_no_connection() {
     }
     assert_eq!(client.integer(&["CLIENT", "KILL", "LIB-NAME", ""]), 0);
     other.expect(&[("PING", "PONG")]);
+}
+
+/// Returns a number from the line of the client with this name.
+fn field(observer: &mut Client, name: &str, field: &str) -> u64 {
+    let line = observer.text(&["CLIENT", "LIST", "NAME", name]);
+    let mut pairs = line.split_whitespace();
+    let value = pairs.find_map(|pair| pair.strip_prefix(field)?.strip_prefix('='));
+    value.expect("the field").parse().expect("a number")
+}
+
+#[test]
+fn the_list_counts_watches_traffic_and_commands() {
+    let site = Site::start(&["--io-threads", "1"]);
+    let mut observer = site.client();
+    let mut client = named(&site, "a", &["WATCH x y", "CLIENT NO-TOUCH ON"]);
+    assert_eq!(listed(&mut observer, "FLAGS T"), "a");
+    assert_eq!(field(&mut observer, "a", "watch"), 2);
+    assert_eq!(field(&mut observer, "a", "tot-cmds"), 3);
+    assert_eq!(field(&mut observer, "a", "tot-net-out"), 15);
+    let before = field(&mut observer, "a", "tot-net-in");
+    client.call(&["PING"]);
+    assert_eq!(field(&mut observer, "a", "tot-net-in"), before + 14);
+}
+
+#[test]
+fn client_info_has_the_newer_fields_only_with_extended_replies() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let line = client.text(&["CLIENT", "INFO"]);
+    assert!(line.contains(" multi=-1 qbuf="), "{line}");
+    assert!(line.ends_with(" lib-ver=\n"), "{line}");
+    client.ok(&["CONFIG", "SET", "extended-replies", "yes"]);
+    assert!(client.text(&["CLIENT", "INFO"]).ends_with(" tot-cmds=2\n"));
+}
+
+#[test]
+fn the_list_shows_the_backlog_of_a_slow_subscriber() {
+    let site = Site::start(&[]);
+    let mut publisher = site.client();
+    let mut slow = named(&site, "slow", &[]);
+    slow.call(&["SUBSCRIBE", "news"]);
+    let message = "x".repeat(256 << 10);
+    until("the backlog is shown", || {
+        publisher.call(&["PUBLISH", "news", &message]);
+        field(&mut publisher, "slow", "omem") > 0
+    });
+}
+
+#[test]
+fn a_monitor_outlasts_the_idle_timeout() {
+    let site = Site::start(&["--timeout", "1", "--io-threads", "1"]);
+    let _monitor = named(&site, "monitor", &["MONITOR"]);
+    let mut idle = named(&site, "idle", &[]);
+    assert_eq!(idle.next_reply(), None);
+    assert_eq!(listed(&mut site.client(), "FLAGS O"), "monitor");
 }

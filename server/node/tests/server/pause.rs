@@ -118,10 +118,10 @@ fn a_monitor_is_shown_the_commands_of_others() {
     observer.ok(&["MONITOR"]);
     let mut client = site.client();
     client.ok(&["MULTI"]);
-    client.call(&["SET", "k", "a\n"]);
+    client.call(&["SET", "k", "a'\x07\n"]);
     client.call(&["CONFIG", "GET", "port"]);
     client.call(&["EXEC"]);
-    for expected in [r#" "MULTI""#, r#" "SET" "k" "a\n""#, r#" "EXEC""#] {
+    for expected in [r#" "MULTI""#, r#" "SET" "k" "a'\a\n""#, r#" "EXEC""#] {
         let reply = observer.reply();
         let Value::Simple(line) = reply else {
             panic!("no line: {reply:?}")

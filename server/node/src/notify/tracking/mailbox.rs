@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn too_many_waiting_keys_invalidate_the_whole_cache() {
-        let (_poll, inbox) = crate::base::inbox::poll_with_inbox().unwrap();
+        let (_poll, inbox) = crate::base::inbox::poll_with_inbox(0).unwrap();
         let mailbox = Mailbox::new(
             &inbox,
             Ticket {

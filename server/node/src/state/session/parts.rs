@@ -94,8 +94,6 @@ pub struct Activity {
     pub replies: Replies,
     /// Bytes received and not processed yet, including the current command.
     pub buffered: usize,
-    /// Unsent bytes at the end of the last turn.
-    pub unsent: usize,
     /// Whether the current command waits for the end of a pause.
     pub(super) is_postponed: bool,
     /// Set while the current command waits because of a rate limit.
