@@ -25,6 +25,7 @@ mod conflicts;
 mod connection;
 mod context;
 mod data;
+mod detached;
 mod duplication;
 mod eval;
 mod failover;
@@ -117,7 +118,7 @@ pub fn run(
         },
     };
     session.awaited.majority_since_ms = None;
-    if is_tracking {
+    if is_tracking && !matches!(flow, Flow::RetryAfter(_)) {
         caching::end(session, spec);
     }
     if reply.is_cut() {
@@ -217,6 +218,7 @@ fn deny(
         }
         Denial::Dismissed => Flow::Close,
     };
+    context.session.awaited.detached = None;
     migrate::abandon(context.session, reply, start);
     ControlFlow::Continue(flow)
 }
@@ -255,6 +257,8 @@ fn dispatch(context: &mut Context<'_>, step: Step<'_>, reply: &mut Reply<'_>) ->
     uses::count(server, context.session, step, context.turn);
     let done = if step.spec.flags.contains(Flags::BLOCKING) {
         blocking::run(context, step, reply)
+    } else if detached::may_be_long(step) {
+        detached::run(context, step, reply)
     } else if step.spec.mode == Mode::Data {
         data::run(context, step, reply).map(|()| Flow::Next)
     } else {

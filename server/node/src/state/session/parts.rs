@@ -7,6 +7,7 @@ use crate::feed::follower;
 use crate::feed::outlet::Outlet;
 use crate::instance::patience::Stake;
 use crate::notify::tracking::{Mailbox, Tracking};
+use crate::state::detached::Detached;
 use crate::state::rate_limits::Penalty;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -86,6 +87,8 @@ pub struct Awaited {
     pub majority_since_ms: Option<u64>,
     /// LSN of the client's own change of users, which has to take effect before its next command.
     pub user_change: Option<Lsn>,
+    /// Set while the current command runs on a copy of its key.
+    pub detached: Option<Box<Detached>>,
 }
 
 /// The progress of the current command and of the connection.
