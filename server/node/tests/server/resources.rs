@@ -4,3 +4,4 @@ mod budget;
 mod clients;
 mod counting;
 mod descriptors;
+mod large_values;

@@ -19,8 +19,10 @@ const REJECTED: Refusal = Refusal::fixed(
 #[inline]
 pub(super) fn check(context: &mut Context<'_>, request: Request<'_>) -> Result<(), Denial> {
     let server = context.server;
-    // The second run of `MIGRATE` was counted with the first.
-    if !context.session.user.login.is_valid() || context.session.migration.is_some() {
+    let session = &*context.session;
+    // The second run of a command was counted with the first.
+    let is_counted = session.migration.is_some() || session.awaited.detached.is_some();
+    if !session.user.login.is_valid() || is_counted {
         return Ok(());
     }
     if !context.turn.allowance.admits(&server.instance.pressure)
