@@ -76,7 +76,7 @@ pub use rules::Rule;
 pub use session::backoff::Backoff;
 pub use session::endpoint::Endpoint;
 pub use session::handshake::{Decision, Local, Verdict};
-pub use session::host::Host;
+pub use session::host::{Host, PreviousKinds};
 pub use session::receiver::ReceiverSession;
 pub use session::reservation_table::ReservationTable;
 pub use session::source::SourceSession;

@@ -155,19 +155,65 @@ fn set_once<T>(option: &mut Option<T>, value: T, repeated: Refusal) -> Done {
     option.replace(value).map_or(Ok(()), |_| Err(repeated))
 }
 
-/// For a valid command that gives fields an expiry time, returns how many of these fields exist. Returns `None` for any
-/// other command.
-pub fn count_named_fields(id: CommandId, args: &[&[u8]], draft: &Draft<'_>) -> Option<usize> {
-    use CommandId::{HExpire, HExpireAt, HGetEx, HPExpire, HPExpireAt, HSetEx};
-    let (owner, step) = match id {
-        HExpire | HPExpire | HExpireAt | HPExpireAt => (Owner::Expire, 1),
-        HGetEx => (Owner::GetEx, 1),
-        HSetEx => (Owner::SetEx, 2),
-        _ => return None,
-    };
-    let request = Request::parse(args, owner).ok()?;
-    let has_time = owner == Owner::Expire || matches!(request.expiry, Some(ExpiryOption::At(..)));
-    let fields = request.fields.iter().step_by(step);
-    let existing = fields.filter(|field| draft.element(args[1], Kind::Hash, field).is_some());
-    has_time.then(|| existing.count())
+/// The fields that a write to a hash names.
+#[derive(Debug, Clone, Copy)]
+pub struct NamedFields<'r, 'a> {
+    args: &'r [&'a [u8]],
+    /// Number of arguments for each field.
+    width: usize,
+    /// Whether the command gives the fields an expiry time.
+    has_time: bool,
+    conditions: Conditions,
+}
+
+impl<'r, 'a> NamedFields<'r, 'a> {
+    /// Finds the fields of a valid write to a hash. Returns `None` for any other command.
+    pub fn parse(id: CommandId, args: &'r [&'a [u8]]) -> Option<Self> {
+        use CommandId as Id;
+        let starting_at = |first: usize, width: usize| {
+            Some(Self {
+                args: args.get(first..)?,
+                width,
+                has_time: false,
+                conditions: Conditions::default(),
+            })
+        };
+        let owner = match id {
+            Id::HSet | Id::HMSet | Id::HSetNx | Id::HIncrBy | Id::HIncrByFloat => {
+                return starting_at(2, 2);
+            }
+            Id::HDel => return starting_at(2, 1),
+            Id::HGetDel | Id::HPersist => return starting_at(4, 1),
+            Id::HExpire | Id::HPExpire | Id::HExpireAt | Id::HPExpireAt => Owner::Expire,
+            Id::HGetEx => Owner::GetEx,
+            Id::HSetEx => Owner::SetEx,
+            _ => return None,
+        };
+        let request = Request::parse(args, owner).ok()?;
+        Some(Self {
+            args: request.fields,
+            width: if owner == Owner::SetEx { 2 } else { 1 },
+            has_time: owner == Owner::Expire
+                || matches!(request.expiry, Some(ExpiryOption::At(..))),
+            conditions: request.conditions,
+        })
+    }
+
+    /// Returns the fields in the order of the command.
+    pub fn names(self) -> impl Iterator<Item = &'a [u8]> {
+        self.args.iter().step_by(self.width).copied()
+    }
+
+    /// Whether the command also applies to a field that already has the expiry that it gives.
+    pub fn repeats_expiry(self) -> bool {
+        self.conditions.hold(Some(0), 0)
+    }
+
+    /// Returns how many of the fields exist, if the command gives them an expiry time.
+    pub fn count_expiring(self, key: &[u8], draft: &Draft<'_>) -> Option<usize> {
+        let existing = self
+            .names()
+            .filter(|field| draft.element(key, Kind::Hash, field).is_some());
+        self.has_time.then(|| existing.count())
+    }
 }

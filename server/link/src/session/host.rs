@@ -1,7 +1,12 @@
 //! The interface between a receiver's session and its instance.
 
+use std::collections::BTreeMap;
 use std::io;
-use tandem_store::Store;
+use tandem_merge::Kind;
+use tandem_store::{Database, Store};
+
+/// The types that keys had before a record; `None` for a key that did not exist.
+pub type PreviousKinds = BTreeMap<Vec<u8>, Option<Kind>>;
 
 /// The receiving instance: its databases, and the changes of its role that a full resync requires.
 /// Each change is durable when the method returns.
@@ -9,9 +14,14 @@ pub trait Host {
     /// Returns the databases.
     fn store(&self) -> &Store;
 
+    /// Returns the types that [`Self::applied`] needs to know, before a record is applied.
+    fn previous_kinds(&self, _database: &Database, _record: &[u8]) -> PreviousKinds {
+        PreviousKinds::new()
+    }
+
     /// Reports that a record of the source was applied. Not called for records that were present
     /// already.
-    fn applied(&self, database: u32, record: &[u8]);
+    fn applied(&self, _database: u32, _record: &[u8], _previous: &PreviousKinds) {}
 
     /// Whether a full resync that discards the local state has begun but not finished. The next link continues it, even
     /// after a restart.

@@ -84,6 +84,16 @@ impl Draft<'_> {
         key: &[u8],
         decide: &dyn Fn(&DueField) -> Removal,
     ) -> SweptFields {
+        self.sweep_fields_reporting(key, decide, &mut |_| {})
+    }
+
+    /// Like [`Self::sweep_fields`], and passes each removed field to `removed`.
+    pub fn sweep_fields_reporting(
+        &mut self,
+        key: &[u8],
+        decide: &dyn Fn(&DueField) -> Removal,
+        removed: &mut dyn FnMut(&[u8]),
+    ) -> SweptFields {
         let now = self.now;
         let origins = self.origins;
         let mut swept = SweptFields::default();
@@ -101,6 +111,9 @@ impl Draft<'_> {
             && base.has_only_expired_fields(now, origins)
             && base.due_fields(now).all(may_remove)
         {
+            for (_, field) in base.due_fields(now) {
+                removed(field);
+            }
             self.clear(key);
             swept.has_removed = true;
             return swept;
@@ -128,6 +141,7 @@ impl Draft<'_> {
             if due.winner < now {
                 swept.has_removed = true;
                 pending.remove(Kind::Hash, field, origins);
+                removed(field);
             } else if due.winner == NEVER || removal == Removal::Forced {
                 // An expiry that has lost must not outlive the winner. After a confirmation it cannot, and writing the
                 // winner again would only undo a concurrent change.

@@ -392,17 +392,17 @@ impl AtomicRun<'_, '_, '_, '_> {
             Some((shown, draft.changes()))
         });
         uses::count(self.server, self.session, step, self.turn);
-        let across = Transfer::of(self.server, self.session, step);
-        match &across {
-            Some(across) => copy_step(&mut self.drafts, step.database, across, reply),
-            None => self.dispatch(step, reply)?,
+        let copied = Transfer::of(self.server, self.session, step)
+            .map(|across| copy_step(&mut self.drafts, step.database, &across, reply));
+        if copied.is_none() {
+            self.dispatch(step, reply)?;
         }
         if let Some(restored) = uses::complete(self.server, step, self.turn.now, reply, start) {
             self.outbox.push(Outgoing::Restored(restored));
         }
         if let Some(((before, changes), draft)) = before.zip(self.drafts.get(step.database)) {
             let answer = &reply.written()[start..];
-            let events = events_of(step, across.as_ref(), &before, changes, draft, answer);
+            let events = copied.unwrap_or_else(|| events_of(step, &before, changes, draft, answer));
             self.outbox.extend(events.into_iter().map(Outgoing::event));
         }
         Ok(())

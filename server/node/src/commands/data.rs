@@ -337,12 +337,14 @@ fn copy_between(
     };
     turn.effects.clear();
     let mut removal = EffectWriter::default();
-    Locked::read_all([&source, &into].into_iter(), |views| {
+    let kinds = Locked::read_all([&source, &into].into_iter(), |views| {
         let mut read = views[0].draft();
         let mut write = views[1].draft();
+        let kinds = [write.kind(request.target), read.kind(request.source)];
         copy_across(request, &mut read, &mut write, reply);
         write.finish(&mut turn.effects);
         read.finish(&mut removal);
+        kinds
     })?;
     let has_changed = !turn.effects.is_empty();
     commit(&mut into, session, turn)?;
@@ -350,7 +352,7 @@ fn copy_between(
         note(source.number(), &receipt, session, turn);
     }
     if has_changed {
-        let events = transfer(request, session.database, target);
+        let events = transfer(request, session.database, target, kinds);
         server.frontend.notifier.publish(events);
     }
     drop(source);

@@ -346,14 +346,10 @@ impl<'s> Cache<'s> {
             let done = database.evict_keys(hashes, limits.is_volatile(), now, |keys| {
                 let evicted = &server.stats.evicted_keys;
                 evicted.fetch_add(keys.len() as u64, Ordering::Relaxed);
-                server
-                    .frontend
-                    .notifier
-                    .publish(keys.iter().map(|key| KeyEvent {
-                        database: database.number,
-                        event: Event::EVICTED,
-                        key,
-                    }));
+                server.frontend.notifier.publish(
+                    keys.iter()
+                        .map(|key| KeyEvent::new(database.number, Event::EVICTED, key)),
+                );
             });
             let flushed = database.flush_all();
             server.log_grew();

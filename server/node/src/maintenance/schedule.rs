@@ -154,6 +154,8 @@ impl Scheduler<'_> {
                 .note(LatencyEvent::ExpireCycle, begun.elapsed());
             let expired = &server.stats.expired;
             expired.fetch_add(swept.expired, Ordering::Relaxed);
+            let expired_fields = &server.stats.expired_fields;
+            expired_fields.fetch_add(swept.expired_fields, Ordering::Relaxed);
             if swept.wrote {
                 server.log_grew();
             }

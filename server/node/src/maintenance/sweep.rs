@@ -131,6 +131,7 @@ impl Sweeper {
                 self.awaiting_replicas.insert(database.number);
             }
             swept.expired += expired.expired;
+            swept.expired_fields += expired.expired_fields;
             swept.awaited.extend(expired.awaited);
             swept.wrote |= expired.wrote;
             swept.is_behind |= expired.is_behind;

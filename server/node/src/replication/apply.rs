@@ -21,10 +21,10 @@ use tandem_link::Now;
 use tandem_link::message::MessageError;
 use tandem_link::receiver::{Progress, ReceiveError, Switched};
 use tandem_link::{
-    FullMode, Host, Message, ReceiverSession, Refusal, RefuseCode, Verdict, Welcome,
+    FullMode, Host, Message, PreviousKinds, ReceiverSession, Refusal, RefuseCode, Verdict, Welcome,
 };
 use tandem_proto::status::LinkKind;
-use tandem_store::{SYSTEM, Store, StoreError};
+use tandem_store::{Database, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;
 use tokio::sync::mpsc::{Receiver, UnboundedSender};
 
@@ -74,9 +74,20 @@ impl Host for Applier {
         &self.shared.instance.store
     }
 
-    fn applied(&self, database: u32, record: &[u8]) {
+    fn previous_kinds(&self, database: &Database, record: &[u8]) -> PreviousKinds {
+        let now = || self.shared.instance.clock.present().now;
+        self.shared
+            .frontend
+            .notifier
+            .previous_kinds(database, record, now)
+    }
+
+    fn applied(&self, database: u32, record: &[u8], previous: &PreviousKinds) {
         if self.shared.instance.shards.shows(database) {
-            self.shared.frontend.notifier.received(database, record);
+            self.shared
+                .frontend
+                .notifier
+                .received(database, record, previous);
         }
     }
 

@@ -272,6 +272,7 @@ fn about_stats(server: &Server, out: &mut String) {
     field(out, "sync_partial_ok", partial);
     field(out, "sync_partial_err", lost);
     field(out, "expired_keys", get(&stats.expired));
+    field(out, "expired_subkeys", get(&stats.expired_fields));
     field(out, "migrate_cached_sockets", 0);
     field(out, "evicted_keys", get(&stats.evicted_keys));
     field(out, "evicted_clients", get(&stats.evicted_clients));

@@ -64,6 +64,8 @@ pub struct Stats {
     pub misses: AtomicU64,
     /// Expired keys that were removed.
     pub expired: AtomicU64,
+    /// Expired fields of hashes that were removed.
+    pub expired_fields: AtomicU64,
     /// Objects that were unloaded from memory. They remain on disk.
     pub unloaded: AtomicU64,
     /// Keys that a cache has removed to make room.
@@ -109,6 +111,7 @@ impl Stats {
             &self.hits,
             &self.misses,
             &self.expired,
+            &self.expired_fields,
             &self.unloaded,
             &self.evicted_keys,
             &self.evicted_clients,

@@ -57,6 +57,8 @@ const LINES: &[&str] = &[
     "SREM s x",
     "SREM s a",
     "SMOVE s t b",
+    "SADD s b",
+    "SMOVE s t b",
     "SPOP s",
     "SINTERSTORE u s t",
     "SUNIONSTORE u s t",
@@ -103,7 +105,7 @@ const LINES: &[&str] = &[
     "DEL in none",
     "MOVE inl 1",
     "EXEC",
-    "DEL none p d",
+    "DEL none p d p",
     "UNLINK t none",
     "FLUSHALL",
 ];
@@ -317,4 +319,113 @@ fn a_primary_with_a_replica_does_not_announce_repeated_members() {
     ];
     let events = "sadd del zadd zadd del zadd del setbit setbit setbit setbit del pfadd del";
     assert_stream_events(&primary, &lines, events);
+}
+
+/// Runs each line on `writer`, and asserts the messages that `observer` then publishes in a channel.
+#[track_caller]
+fn assert_messages(writer: &Site, observer: &Site, channel: &str, cases: &[(&str, &str)]) {
+    let mut client = writer.client();
+    let mut listener = observer.client();
+    listener.line(&format!("SUBSCRIBE {channel}"));
+    for (line, messages) in cases {
+        client.line(line);
+        for message in messages.split_whitespace() {
+            assert_eq!(
+                listener.next_line(),
+                format!("[message {channel} {message}]"),
+                "{line}"
+            );
+        }
+    }
+}
+
+/// The events are those of Redis 8.8.
+#[test]
+fn a_replaced_value_is_announced_with_its_change_of_type() {
+    let site = Site::start(&["--notify-keyspace-events", "KAnoc"]);
+    let cases = [
+        ("MSET k 1 k 2 text 3", "new set overwritten set"),
+        ("INCR k", "incrby"),
+        ("SADD s a", ""),
+        ("SUNIONSTORE k s", "overwritten type_changed sunionstore"),
+        ("RENAME text k", "new rename_to overwritten type_changed"),
+        ("SELECT 1", ""),
+        ("RPUSH l a", ""),
+        (
+            "COPY l k DB 0 REPLACE",
+            "new copy_to overwritten type_changed",
+        ),
+        ("MULTI", ""),
+        ("COPY l k DB 0 REPLACE", ""),
+        ("EXEC", "new copy_to overwritten"),
+        ("SELECT 0", ""),
+        ("DEL k k", "del"),
+        ("SET k 1", "new set"),
+    ];
+    assert_messages(&site, &site, "__keyspace@0__:k", &cases);
+}
+
+#[test]
+fn a_move_of_several_elements_has_one_event_for_each_end() {
+    let site = Site::start(&["--notify-keyspace-events", "KA"]);
+    let cases = [
+        ("RPUSH l a b c", "rpush"),
+        ("LMOVEM l l LEFT RIGHT COUNT 2 OBO", "rpush lpop"),
+        ("BLMOVEM l m RIGHT LEFT 0 EXACTLY 3 BULK", "rpop del"),
+    ];
+    assert_messages(&site, &site, "__keyspace@0__:l", &cases);
+}
+
+/// The messages are those of Redis 8.8.
+#[test]
+fn events_of_a_hash_name_the_affected_fields() {
+    let site = Site::start(&["--notify-keyspace-events", "STIVh"]);
+    let cases = [
+        ("HSET h a 1 bb 2 c 3", "hset|1:a,2:bb,1:c"),
+        ("HDEL h c none c", "hdel|1:c"),
+        ("HEXPIRE h 100 FIELDS 2 a none", "hexpire|1:a"),
+        ("HEXPIRE h 100 NX FIELDS 2 a bb", "hexpire|2:bb"),
+        ("HPERSIST h FIELDS 2 a none", "hpersist|1:a"),
+        (
+            "HSETEX h PX 20 FIELDS 1 d 4",
+            "hset|1:d hexpire|1:d hexpired|1:d",
+        ),
+        ("MULTI", ""),
+        ("HINCRBY h a 1", ""),
+        ("EXEC", "hincrby|1:a"),
+    ];
+    assert_messages(&site, &site, "__subkeyspace@0__:h", &cases);
+    site.client().wait_for_info("stats", "expired_subkeys", "1");
+    let mut listener = site.client();
+    listener.line("PSUBSCRIBE *");
+    site.client().line("HSET h a 5");
+    for (channel, message) in [
+        ("__subkeyspace@0__:h", "hset|1:a"),
+        ("__subkeyevent@0__:hset", "1:h|1:a"),
+        ("__subkeyspaceitem@0__:h\na", "hset"),
+        ("__subkeyspaceevent@0__:hset|h", "1:a"),
+    ] {
+        let reply = String::from_utf8(listener.reply_bytes()).expect("a text");
+        let parts: Vec<&str> = reply.split("\r\n").collect();
+        assert_eq!([parts[6], parts[8]], [channel, message]);
+    }
+}
+
+#[test]
+fn a_replica_announces_replaced_values_and_changed_fields() {
+    let (primary, replica) = primary_with_replica(&["--notify-keyspace-events", "KSAnoc"]);
+    let cases = [
+        ("HSET k f 1", "new hset"),
+        ("HSET k f 2", "hset"),
+        ("SET k a", "overwritten type_changed set"),
+        ("SET k b", "overwritten set"),
+    ];
+    assert_messages(&primary, &replica, "__keyspace@0__:k", &cases);
+    let cases = [
+        ("HSET h a 1 b 2", "hset|1:a,1:b"),
+        ("HEXPIRE h 100 FIELDS 1 a", "hexpire|1:a"),
+        ("HDEL h a", "hdel|1:a"),
+        ("HINCRBY h b 1", "hincrby|1:b"),
+    ];
+    assert_messages(&primary, &replica, "__subkeyspace@0__:h", &cases);
 }

@@ -526,8 +526,6 @@ pub(crate) struct Running<'i> {
 }
 
 impl Host for Running<'_> {
-    fn applied(&self, _: u32, _: &[u8]) {}
-
     fn store(&self) -> &Store {
         self.store
     }

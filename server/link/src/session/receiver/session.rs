@@ -539,11 +539,12 @@ impl ReceiverSession {
             if async_group.is_some_and(|group| incoming.reveals_late_writes(record, group)) {
                 break Err(ReceiveError::LateWrites);
             }
+            let previous = host.previous_kinds(&database, record);
             match database.apply(record, &incoming.map, &mut admitted) {
                 Ok(Applied::Applied(_, lsn)) => {
                     applied += 1;
                     end = lsn;
-                    host.applied(number, record);
+                    host.applied(number, record, &previous);
                 }
                 Ok(Applied::Skipped(_)) => duplicates += 1,
                 Err(error) => break Err(ReceiveError::Store(error)),

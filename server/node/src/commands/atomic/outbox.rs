@@ -14,6 +14,7 @@ pub(super) enum Outgoing {
         database: u32,
         event: Event,
         key: Vec<u8>,
+        fields: Vec<Vec<u8>>,
     },
     /// A message of `PUBLISH` or `SPUBLISH`.
     Message {
@@ -32,6 +33,7 @@ impl Outgoing {
             database: happened.database,
             event: happened.event,
             key: happened.key.to_vec(),
+            fields: happened.fields,
         }
     }
 
@@ -43,10 +45,12 @@ impl Outgoing {
                 database,
                 event,
                 key,
+                fields,
             } => server.frontend.notifier.publish([KeyEvent {
                 database: *database,
                 event: *event,
                 key,
+                fields: fields.clone(),
             }]),
             Self::Message {
                 database,

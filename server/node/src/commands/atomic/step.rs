@@ -8,19 +8,28 @@ use tandem_execute::copy_across;
 use tandem_merge::Draft;
 use tandem_proto::reply::Reply;
 
-/// Runs a `COPY` or `MOVE` from the stored database `from` into another one.
-pub(super) fn copy_step(
+/// Runs a `COPY` or `MOVE` from the stored database `from` into another one, and returns its keyspace events.
+pub(super) fn copy_step<'q>(
     drafts: &mut ByDatabase<Draft<'_>>,
     from: u32,
-    across: &Transfer<'_>,
+    across: &Transfer<'q>,
     reply: &mut Reply<'_>,
-) {
-    match across
+) -> Vec<KeyEvent<'q>> {
+    let both = across
         .target
-        .and_then(|target| drafts.get_both(from, target))
-    {
-        Some([source, into]) => copy_across(&across.request, source, into, reply),
-        None => reply.refusal(&OUT_OF_RANGE),
+        .and_then(|target| drafts.get_both(from, target));
+    let Some((target, [source, into])) = across.target.zip(both) else {
+        reply.refusal(&OUT_OF_RANGE);
+        return Vec::new();
+    };
+    let request = &across.request;
+    let kinds = [into.kind(request.target), source.kind(request.source)];
+    let start = reply.written().len();
+    copy_across(request, source, into, reply);
+    if &reply.written()[start..] == b":1\r\n" {
+        transfer(request, from, target, kinds)
+    } else {
+        Vec::new()
     }
 }
 
@@ -28,7 +37,6 @@ pub(super) fn copy_step(
 /// existence of its keys, and `changes` is the number of earlier changes.
 pub(super) fn events_of<'q>(
     step: Step<'q>,
-    across: Option<&Transfer<'q>>,
     before: &KeyStates,
     changes: usize,
     draft: &Draft<'_>,
@@ -36,12 +44,6 @@ pub(super) fn events_of<'q>(
 ) -> Vec<KeyEvent<'q>> {
     if answer.starts_with(b"-") {
         return Vec::new();
-    }
-    if let Some(across) = across {
-        return match across.target {
-            Some(target) if answer == b":1\r\n" => transfer(&across.request, step.database, target),
-            _ => Vec::new(),
-        };
     }
     let ran = Ran {
         database: step.database,

@@ -29,6 +29,8 @@ const AWAY_MS: u64 = 10_000;
 pub struct SweepResult {
     /// Number of expired keys that were removed.
     pub expired: u64,
+    /// Number of expired fields of hashes that were removed.
+    pub expired_fields: u64,
     /// Databases in which other members need a heartbeat.
     pub awaited: BTreeSet<u32>,
     /// Whether any log was written.
@@ -343,11 +345,10 @@ impl ExpiryPass<'_> {
     fn report_expired(&self, keys: &[&[u8]], swept: &mut SweepResult) {
         swept.wrote = true;
         swept.expired += keys.len() as u64;
-        self.notifier.publish(keys.iter().map(|key| KeyEvent {
-            database: self.database.number,
-            event: Event::EXPIRED,
-            key,
-        }));
+        self.notifier.publish(
+            keys.iter()
+                .map(|key| KeyEvent::new(self.database.number, Event::EXPIRED, key)),
+        );
     }
 }
 

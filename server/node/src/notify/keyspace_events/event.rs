@@ -14,6 +14,10 @@ pub struct Event {
 impl Event {
     /// A key was created.
     pub const NEW: Self = Self::new(EventClasses::NEW, "new");
+    /// The whole value of a key was replaced.
+    const OVERWRITTEN: Self = Self::new(EventClasses::OVERWRITTEN, "overwritten");
+    /// The new value has another type.
+    const TYPE_CHANGED: Self = Self::new(EventClasses::TYPE_CHANGED, "type_changed");
     /// A key was removed.
     pub const DEL: Self = Self::new(EventClasses::GENERIC, "del");
     /// A key got an expiry.
@@ -30,14 +34,37 @@ impl Event {
     pub const fn new(class: EventClasses, name: &'static str) -> Self {
         Self { class, name }
     }
+
+    /// Returns the events of replacing a whole value, given the types of the key before and afterwards.
+    pub(super) fn of_replacement(before: Option<Kind>, after: Option<Kind>) -> &'static [Self] {
+        match before.zip(after) {
+            None => &[],
+            Some((before, after)) if before == after => &[Self::OVERWRITTEN],
+            Some(_) => &[Self::OVERWRITTEN, Self::TYPE_CHANGED],
+        }
+    }
 }
 
 /// An event on a specific key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyEvent<'k> {
     pub database: u32,
     pub event: Event,
     pub key: &'k [u8],
+    /// The affected fields of a hash. They are collected only for the channels that name fields.
+    pub fields: Vec<Vec<u8>>,
+}
+
+impl<'k> KeyEvent<'k> {
+    /// Creates an event without fields.
+    pub fn new(database: u32, event: Event, key: &'k [u8]) -> Self {
+        Self {
+            database,
+            event,
+            key,
+            fields: Vec::new(),
+        }
+    }
 }
 
 /// Returns the class of the events of a type.

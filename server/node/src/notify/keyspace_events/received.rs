@@ -2,42 +2,152 @@
 //! each key gets the event of the simplest command with the same effect.
 
 use super::event::{Event, KeyEvent, class_of};
+use std::collections::HashSet;
 use tandem_config::EventClasses;
 use tandem_execute::{Change, event_of};
-use tandem_merge::{CellId, Deadline, Effect, EffectReader, End, Kind, NEVER, RecordHeader};
+use tandem_link::PreviousKinds;
+use tandem_merge::{CellId, Deadline, Effect, EffectReader, End, Kind, NEVER, RecordHeader, Stamp};
+use tandem_store::Database;
 
-/// Returns the events of a record. An invalid record has none; the error is reported elsewhere.
-pub(super) fn events(database: u32, record: &[u8]) -> Vec<KeyEvent<'_>> {
-    let mut events: Vec<KeyEvent<'_>> = Vec::new();
-    let Ok((_, effects)) = RecordHeader::decode(record) else {
-        return events;
-    };
-    let mut effects = EffectReader::new(effects);
-    let mut unmarked = None;
-    while let Ok(Some(effect)) = effects.next_effect() {
-        if matches!(effect, Effect::Remove { cell, .. } if cell.schedules_marker()) {
-            unmarked = effect.key();
-        }
-        let mut found = event(&effect);
-        // A change to the value of a field also changes its expiry, and keeps its own event.
-        if found.is_none() && events.last().map(|last| last.key) != effect.key() {
-            found = field_expiry_event(&effect, unmarked == effect.key());
-        }
-        let Some((key, event)) = effect.key().zip(found) else {
-            continue;
-        };
-        let happened = KeyEvent {
-            database,
-            event,
-            key,
-        };
-        // A record lists removals before writes to the same key.
-        match events.last_mut() {
-            Some(last) if last.key == key => *last = happened,
-            _ => events.push(happened),
+/// Returns the effects of a record. An invalid record has none; the error is reported elsewhere.
+fn effects_of(record: &[u8]) -> Vec<Effect<'_>> {
+    let mut effects = Vec::new();
+    if let Ok((_, encoded)) = RecordHeader::decode(record) {
+        let mut reader = EffectReader::new(encoded);
+        while let Ok(Some(effect)) = reader.next_effect() {
+            effects.push(effect);
         }
     }
+    effects
+}
+
+/// Reads the types of the keys of a record that is about to be applied. A key that cannot be read is omitted.
+pub(super) fn previous_kinds(database: &Database, record: &[u8], now: Stamp) -> PreviousKinds {
+    let mut kinds = PreviousKinds::new();
+    for effect in effects_of(record) {
+        if let Some(key) = effect.key()
+            && !kinds.contains_key(key)
+            && let Ok(locked) = database.lock_one(key, now)
+            && let Ok(kind) = locked.read(|view| view.draft().kind(key))
+        {
+            kinds.insert(key.to_vec(), kind);
+        }
+    }
+    kinds
+}
+
+/// Returns the events of a record.
+pub(super) fn events<'r>(
+    database: u32,
+    record: &'r [u8],
+    previous: &PreviousKinds,
+    classes: EventClasses,
+) -> Vec<KeyEvent<'r>> {
+    let mut events = Vec::new();
+    for effects in effects_of(record).chunk_by(|one, next| one.key() == next.key()) {
+        let Some(key) = effects[0].key() else {
+            continue;
+        };
+        let on_key = |event| KeyEvent::new(database, event, key);
+        if let Some(before) = previous.get(key) {
+            events.extend(transition(*before, effects).iter().copied().map(on_key));
+        }
+        let removes_marker = effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Remove { cell, .. } if cell.schedules_marker()));
+        let expiry_event = |effect: &Effect<'_>| field_expiry_event(effect, removes_marker);
+        // A record lists removals before writes. A change to the value of a field also changes its expiry.
+        let last = effects.iter().rev().find_map(event);
+        let Some(main) = last.or_else(|| effects.iter().find_map(expiry_event)) else {
+            continue;
+        };
+        let mut own = vec![on_key(main)];
+        if classes.intersects(EventClasses::FIELD_CHANNELS) {
+            attach_fields(effects, removes_marker, &mut own);
+        }
+        events.append(&mut own);
+    }
     events
+}
+
+/// Adds each changed field of a hash to its event. `events` begins with the main event of the key, and gets further
+/// ones if a transaction has changed fields in several ways.
+fn attach_fields(effects: &[Effect<'_>], removes_marker: bool, events: &mut Vec<KeyEvent<'_>>) {
+    let written: HashSet<&[u8]> = effects.iter().filter_map(written_field).collect();
+    for effect in effects {
+        let expiring = expiring_field(effect).filter(|field| !written.contains(field));
+        let of_expiry = expiring.zip(field_expiry_event(effect, removes_marker));
+        let of_value = written_field(effect).zip(event(effect));
+        let Some((field, found)) = of_value.or(of_expiry) else {
+            continue;
+        };
+        if let Some(known) = events.iter_mut().find(|known| known.event == found) {
+            known.fields.push(field.to_vec());
+        } else {
+            let mut further = KeyEvent::new(events[0].database, found, events[0].key);
+            further.fields.push(field.to_vec());
+            events.push(further);
+        }
+    }
+}
+
+/// Returns the events of a key that its effects create or replace. `before` is its previous type.
+fn transition(before: Option<Kind>, effects: &[Effect<'_>]) -> &'static [Event] {
+    let after = effects.iter().find_map(|effect| match effect {
+        Effect::SetString { .. } => Some(Kind::String),
+        Effect::Put {
+            cell: CellId::Element(kind, _),
+            ..
+        }
+        | Effect::Add { kind, .. }
+        | Effect::Copy { kind, .. }
+            if *kind != Kind::FieldExpiry =>
+        {
+            Some(*kind)
+        }
+        _ => None,
+    });
+    let clears = |effect: &Effect<'_>| {
+        matches!(
+            effect,
+            Effect::Clear { .. } | Effect::Copy { .. } | Effect::SetString { .. }
+        )
+    };
+    if before.is_none() && after.is_some() {
+        &[Event::NEW]
+    } else if effects.iter().any(clears) {
+        Event::of_replacement(before, after)
+    } else {
+        &[]
+    }
+}
+
+/// Returns the field of a hash whose value an effect changes.
+fn written_field<'r>(effect: &Effect<'r>) -> Option<&'r [u8]> {
+    match *effect {
+        Effect::Put {
+            cell: CellId::Element(Kind::Hash, field),
+            ..
+        }
+        | Effect::Remove {
+            cell: CellId::Element(Kind::Hash, field),
+            ..
+        }
+        | Effect::Add {
+            kind: Kind::Hash,
+            element: field,
+            ..
+        } => Some(field),
+        _ => None,
+    }
+}
+
+/// Returns the field of a hash whose expiry an effect changes.
+fn expiring_field<'r>(effect: &Effect<'r>) -> Option<&'r [u8]> {
+    match effect {
+        Effect::Put { cell, .. } | Effect::Remove { cell, .. } => cell.expiring_field(),
+        _ => None,
+    }
 }
 
 /// Returns the event of a change to an expiry. The sweep that removes the marker of `HPERSIST` has none.

@@ -1,9 +1,12 @@
 //! Events of commands, with the names of Redis.
 
 use super::event::{Event, KeyEvent};
+use super::fields;
 use super::view::{KeyState, KeyStates, View};
+use std::collections::HashSet;
 use tandem_config::EventClasses;
 use tandem_execute::{CopyRequest, has_expiry_time};
+use tandem_merge::{Draft, Kind};
 use tandem_proto::command::{Access, CommandId, CommandSpec};
 use tandem_proto::number::parse_i64;
 
@@ -25,75 +28,84 @@ fn takes(access: Access) -> bool {
 impl<'k> Ran<'_, 'k> {
     /// Returns the events in order. `before` is the earlier state of the keys.
     pub fn events(&self, before: &KeyStates, view: &impl View) -> Vec<KeyEvent<'k>> {
-        use CommandId::{BLMove, BLMoveM, BRPopLPush, LMove, LMoveM, RPopLPush};
+        view.with_draft(|draft| {
+            let mut events = self.events_of_keys(&before.keys, draft);
+            if !before.fields.is_empty() {
+                fields::attach(self.spec.id, self.args, &before.fields, draft, &mut events);
+            }
+            events
+        })
+    }
+
+    fn events_of_keys(&self, before: &[KeyState], draft: &Draft<'_>) -> Vec<KeyEvent<'k>> {
+        let id = self.spec.id;
         let mut events = Vec::new();
-        let mut happened = |event, key| {
-            events.push(KeyEvent {
-                database: self.database,
-                event,
-                key,
-            });
-        };
-        let keys = self.spec.keys_with_access(self.args).zip(before);
-        let mut keys: Vec<_> = keys
-            .map(|((key, access), before)| (key, access, *before))
-            .collect();
-        let is_read = |access| matches!(access, Access::Look | Access::Read);
-        for (key, access, before) in &keys {
-            if is_read(*access) && !before.exists {
-                happened(Event::MISS, *key);
+        let mut written = Vec::new();
+        for ((key, access), before) in self.spec.keys_with_access(self.args).zip(before) {
+            if !matches!(access, Access::Look | Access::Read) {
+                written.push((key, access, *before));
+            } else if !before.exists() {
+                events.push(KeyEvent::new(self.database, Event::MISS, key));
             }
         }
         if !self.has_changed {
             return events;
         }
-        if pops_one(self.spec.id) {
-            keys.retain(|(_, _, before)| before.exists);
-            keys.truncate(1);
+        if pops_one(id) {
+            written.retain(|(_, _, before)| before.exists());
+            written.truncate(1);
         }
-        if matches!(
-            self.spec.id,
-            LMove | BLMove | LMoveM | BLMoveM | RPopLPush | BRPopLPush
-        ) {
-            keys.reverse();
+        if moves_elements(id) {
+            written.reverse();
         }
-        for (key, access, before) in keys {
-            if is_read(access) {
-                continue;
+        let has_several = written.len() > 1;
+        let mut seen = HashSet::new();
+        for (key, access, mut before) in written {
+            let after = KeyState::read(id, self.args, key, draft);
+            // A key that is named twice is created or removed once.
+            if has_several && !seen.insert(key) {
+                before.kind = after.kind;
             }
-            let after = view.state(self.spec.id, self.args, key);
-            if after.has_consumer && !before.has_consumer {
-                happened(
-                    Event::new(EventClasses::STREAM, "xgroup-createconsumer"),
-                    key,
-                );
-            }
-            if before.entries.is_some()
-                && (before.entries, before.additions) == (after.entries, after.additions)
-            {
-                continue;
-            }
-            if before.members.is_some() && before.members == after.members {
-                continue;
-            }
-            let (existed, exists) = (before.exists, after.exists);
-            let event = event(self.spec.id, self.args, access);
-            if exists && !takes(access) && (!existed || recreates(self.spec.id)) {
-                happened(Event::NEW, key);
-            }
-            if let Some(event) = event.filter(|_| exists || takes(access)) {
-                happened(event, key);
-            }
-            if before.additions.is_some() && after.entries <= before.entries {
-                happened(Event::new(EventClasses::STREAM, "xtrim"), key);
-            }
-            if let Some(event) = self.expiry_event(before, after) {
-                happened(event, key);
-            }
-            let is_renamed = event.is_some_and(|event| event.name == "rename_from");
-            if existed && !exists && !is_renamed {
-                happened(Event::DEL, key);
-            }
+            let found = self.events_of_key(access, before, after).into_iter();
+            events.extend(found.map(|event| KeyEvent::new(self.database, event, key)));
+        }
+        events
+    }
+
+    /// Returns the events of a key that the command may have written.
+    fn events_of_key(&self, access: Access, before: KeyState, after: KeyState) -> Vec<Event> {
+        let id = self.spec.id;
+        let mut events = Vec::new();
+        if after.has_consumer && !before.has_consumer {
+            events.push(Event::new(EventClasses::STREAM, "xgroup-createconsumer"));
+        }
+        let has_same_entries = before.entries.is_some()
+            && (before.entries, before.additions) == (after.entries, after.additions);
+        let has_same_members = before.members.is_some() && before.members == after.members;
+        if has_same_entries || has_same_members {
+            return events;
+        }
+        let own = event(id, self.args, access);
+        let replacement = Event::of_replacement(before.kind, after.kind);
+        if after.exists() && !takes(access) && (!before.exists() || recreates(id)) {
+            events.push(Event::NEW);
+        }
+        if own.is_some_and(overwrites) {
+            events.extend_from_slice(replacement);
+        }
+        if after.exists() || takes(access) {
+            events.extend(own);
+        }
+        if recreates(id) {
+            events.extend_from_slice(replacement);
+        }
+        if before.additions.is_some() && after.entries <= before.entries {
+            events.push(Event::new(EventClasses::STREAM, "xtrim"));
+        }
+        events.extend(self.expiry_event(before, after));
+        let is_renamed = own.is_some_and(|event| event.name == "rename_from");
+        if before.exists() && !after.exists() && !is_renamed {
+            events.push(Event::DEL);
         }
         events
     }
@@ -109,7 +121,7 @@ impl<'k> Ran<'_, 'k> {
             return of_hash(if has_removed { "hdel" } else { "hexpire" });
         }
         let sets_expiry = match id {
-            _ if !after.exists => false,
+            _ if !after.exists() => false,
             HGetEx => return of_hash("hpersist"),
             IncrEx if before.has_expiry && !after.has_expiry => {
                 return Some(Event::new(EventClasses::GENERIC, "persist"));
@@ -123,22 +135,41 @@ impl<'k> Ran<'_, 'k> {
     }
 }
 
-/// Returns the events of a key that was moved or copied from one database to another.
-pub fn transfer<'k>(request: &CopyRequest<'k>, from: u32, to: u32) -> Vec<KeyEvent<'k>> {
-    let (source, target) = (request.source, request.target);
+/// Returns the events of a key that was moved or copied from one database to another. `kinds` are the types of the target
+/// before and afterwards.
+pub fn transfer<'k>(
+    request: &CopyRequest<'k>,
+    from: u32,
+    to: u32,
+    kinds: [Option<Kind>; 2],
+) -> Vec<KeyEvent<'k>> {
     let generic = |name| Event::new(EventClasses::GENERIC, name);
-    let one = |database, event, key| KeyEvent {
-        database,
-        event,
-        key,
-    };
-    let created = one(to, Event::NEW, target);
+    let on_target = |event| KeyEvent::new(to, event, request.target);
+    let mut events = vec![on_target(Event::NEW)];
     if request.moves {
-        let moved = one(from, generic("move_from"), source);
-        vec![created, moved, one(to, generic("move_to"), target)]
+        events.push(KeyEvent::new(from, generic("move_from"), request.source));
+        events.push(on_target(generic("move_to")));
     } else {
-        vec![created, one(to, generic("copy_to"), target)]
+        events.push(on_target(generic("copy_to")));
     }
+    let replacement = Event::of_replacement(kinds[0], kinds[1]);
+    events.extend(replacement.iter().copied().map(on_target));
+    events
+}
+
+/// Whether a command moves elements between lists. The events of its target come first.
+fn moves_elements(id: CommandId) -> bool {
+    use CommandId::{BLMove, BLMoveM, BRPopLPush, LMove, LMoveM, RPopLPush};
+    matches!(
+        id,
+        LMove | BLMove | LMoveM | BLMoveM | RPopLPush | BRPopLPush
+    )
+}
+
+/// Whether an event replaces the whole value of a key without creating the key again.
+fn overwrites(event: Event) -> bool {
+    let stores_result = event.name.ends_with("store") && event.name != "restore";
+    stores_result || event.name == "set"
 }
 
 /// Whether a command pops from the first non-empty key.

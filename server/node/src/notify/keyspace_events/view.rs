@@ -1,8 +1,9 @@
 //! State of the keys of a command. It is compared before and after the command to find events.
 
+use super::fields::FieldState;
 use smallvec::SmallVec;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use tandem_execute::{count_named_fields, has_consumer, stream_additions, stream_length};
+use tandem_execute::{NamedFields, has_consumer, stream_additions, stream_length};
 use tandem_merge::{Draft, Kind};
 use tandem_proto::command::CommandId;
 use tandem_store::{KeyView, LockedView};
@@ -10,7 +11,8 @@ use tandem_store::{KeyView, LockedView};
 /// State of one key.
 #[derive(Debug, Clone, Copy)]
 pub struct KeyState {
-    pub exists: bool,
+    /// Type of the key, if it exists.
+    pub kind: Option<Kind>,
     /// Whether it is a stream with the consumer that the command names.
     pub has_consumer: bool,
     /// Whether the key has an expiry. Read only for `INCREX`.
@@ -25,12 +27,37 @@ pub struct KeyState {
     pub members: Option<u64>,
 }
 
-/// States of the keys of a command, in order.
-pub type KeyStates = SmallVec<[KeyState; 2]>;
+impl KeyState {
+    pub(super) fn read(id: CommandId, args: &[&[u8]], key: &[u8], draft: &Draft<'_>) -> Self {
+        Self {
+            kind: draft.kind(key),
+            has_consumer: has_consumer(id, args, key, draft),
+            has_expiry: id == CommandId::IncrEx && draft.deadline(key).is_some(),
+            named_fields: NamedFields::parse(id, args)
+                .and_then(|named| named.count_expiring(key, draft)),
+            entries: matches!(id, CommandId::XAdd | CommandId::XDelEx | CommandId::XAckDel)
+                .then(|| stream_length(key, draft)),
+            additions: (id == CommandId::XAdd).then(|| stream_additions(key, draft)),
+            members: digest_members(id, args, key, draft),
+        }
+    }
+
+    pub(super) fn exists(&self) -> bool {
+        self.kind.is_some()
+    }
+}
+
+/// State of the keys and fields that a command names, in order.
+#[derive(Debug)]
+pub struct KeyStates {
+    pub(super) keys: SmallVec<[KeyState; 2]>,
+    /// Empty unless a channel names fields.
+    pub(super) fields: Vec<FieldState>,
+}
 
 /// Read access to the keys of a command.
 pub trait View {
-    fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState;
+    fn with_draft<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T;
 }
 
 /// See [`KeyState::members`].
@@ -38,6 +65,7 @@ fn digest_members(id: CommandId, args: &[&[u8]], key: &[u8], draft: &Draft<'_>) 
     let mut digest = DefaultHasher::new();
     let (kind, step) = match id {
         CommandId::SAdd => (Kind::Set, 1),
+        CommandId::SMove => (Kind::Set, 2),
         CommandId::ZAdd => (Kind::Zset, 2),
         CommandId::GeoAdd => (Kind::Zset, 3),
         _ => return None,
@@ -49,28 +77,19 @@ fn digest_members(id: CommandId, args: &[&[u8]], key: &[u8], draft: &Draft<'_>) 
 }
 
 impl View for Draft<'_> {
-    fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState {
-        KeyState {
-            exists: self.kind(key).is_some(),
-            has_consumer: has_consumer(id, args, key, self),
-            has_expiry: id == CommandId::IncrEx && self.deadline(key).is_some(),
-            named_fields: count_named_fields(id, args, self),
-            entries: matches!(id, CommandId::XAdd | CommandId::XDelEx | CommandId::XAckDel)
-                .then(|| stream_length(key, self)),
-            additions: (id == CommandId::XAdd).then(|| stream_additions(key, self)),
-            members: digest_members(id, args, key, self),
-        }
+    fn with_draft<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
+        read(self)
     }
 }
 
 impl View for LockedView<'_, '_> {
-    fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState {
-        self.draft().state(id, args, key)
+    fn with_draft<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
+        read(&self.draft())
     }
 }
 
 impl View for KeyView<'_> {
-    fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState {
-        self.draft().state(id, args, key)
+    fn with_draft<T>(&self, read: impl FnOnce(&Draft<'_>) -> T) -> T {
+        read(&self.draft())
     }
 }

@@ -38,8 +38,6 @@ impl Host for Pair {
         &self.replica.instance.store
     }
 
-    fn applied(&self, _database: u32, _record: &[u8]) {}
-
     fn has_unfinished_resync(&self) -> bool {
         self.replica.instance.meta().unfinished_resync
     }

@@ -16,13 +16,20 @@ impl ExpiryPass<'_> {
         let confirmations = self.sweep_of(&self.database.commit()).confirmations();
         let mut locked = self.database.lock_one(key, self.now)?;
         let mut effects = EffectWriter::default();
+        let mut count = 0;
+        let mut names = Vec::new();
         let fields = locked.read(|view| {
             let decide = |due: &DueField| {
                 let is_agreed = confirmations.cover(&due.expired()) || view.is_only_here(key, due);
                 self.removal_of(due, is_agreed)
             };
             let mut draft = view.draft();
-            let fields = draft.sweep_fields(key, &decide);
+            let fields = draft.sweep_fields_reporting(key, &decide, &mut |field| {
+                count += 1;
+                if self.notifier.names_fields() {
+                    names.push(field.to_vec());
+                }
+            });
             draft.finish(&mut effects);
             fields
         })?;
@@ -34,14 +41,14 @@ impl ExpiryPass<'_> {
         };
         swept.wrote |= receipt.is_some();
         if fields.has_removed {
-            let deleted = (!locked.is_shown(key)?).then_some(Event::DEL);
-            let events = [Event::FIELDS_EXPIRED].into_iter().chain(deleted);
-            let database = self.database.number;
-            self.notifier.publish(events.map(|event| KeyEvent {
-                database,
-                event,
-                key,
-            }));
+            swept.expired_fields += count;
+            let on_key = |event| KeyEvent::new(self.database.number, event, key);
+            let expired = KeyEvent {
+                fields: names,
+                ..on_key(Event::FIELDS_EXPIRED)
+            };
+            let deleted = (!locked.is_shown(key)?).then(|| on_key(Event::DEL));
+            self.notifier.publish([expired].into_iter().chain(deleted));
         }
         drop(locked);
         if let Some(due) = &fields.postponed {
