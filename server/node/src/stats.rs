@@ -6,6 +6,7 @@ mod counters;
 mod heaviest;
 pub mod hotkeys;
 pub mod latency;
+pub mod saves;
 
 pub use commands::{CommandSummary, Latencies};
-pub use counters::{Family, LOG_LINES_DROPPED, Stats};
+pub use counters::{Family, LOG_LINES_DROPPED, Rate, Stats};

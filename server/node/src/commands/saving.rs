@@ -87,12 +87,14 @@ fn in_background(server: &Arc<Server>) {
 
 /// Creates a checkpoint of every database. A checkpoint is repeated if a flush has overtaken it.
 fn checkpoint(server: &Server) -> Result<(), StoreError> {
+    server.stats.saves.begin(wall_ms());
     let tried = run_at_low_priority(&|| {
         server.instance.store.opened().try_for_each(|database| {
             while !database.checkpoint()? {}
             Ok(())
         })
     });
+    server.stats.saves.end(wall_ms(), tried.is_err());
     if tried.is_ok() {
         let now = wall_ms() / 1000;
         server.stats.last_save.store(now, Ordering::Relaxed);

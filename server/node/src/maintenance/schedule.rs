@@ -42,7 +42,6 @@ pub(crate) fn run(server: &Arc<Server>) {
         second: Instant::now(),
         checkpointed: Instant::now(),
         periods: 0,
-        commands: 0,
     };
     let mut compaction = ManualCompaction::default();
     loop {
@@ -104,8 +103,6 @@ struct Scheduler<'s> {
     checkpointed: Instant,
     /// How often they were due.
     periods: u32,
-    /// Total number of commands at the last second.
-    commands: u64,
 }
 
 impl Scheduler<'_> {
@@ -204,13 +201,7 @@ impl Scheduler<'_> {
         instance.store.review_remnants();
         let awaited = std::mem::take(&mut self.awaited).awaited;
         write_heartbeats(server, &awaited);
-        let commands = server.stats.commands_total();
-        let rate = commands.saturating_sub(self.commands);
-        server
-            .stats
-            .commands_per_second
-            .store(rate, Ordering::Relaxed);
-        self.commands = commands;
+        server.stats.sample_rates();
     }
 }
 

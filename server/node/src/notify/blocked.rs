@@ -108,6 +108,11 @@ impl Blocked {
         self.0.lock().remove(&client)
     }
 
+    /// Returns the commands of all blocked clients.
+    pub fn list(&self) -> Vec<Arc<BlockedRequest>> {
+        self.0.lock().values().cloned().collect()
+    }
+
     pub fn count(&self) -> usize {
         self.0.lock().len()
     }

@@ -1,5 +1,7 @@
 //! `INFO`: sections and fields of Redis, and fields that tools for Pika read.
 
+mod absent;
+mod clients;
 mod commands;
 mod import;
 mod pair;
@@ -15,7 +17,7 @@ use crate::base::memory;
 use crate::base::publication::Topic;
 use crate::base::version::{MODULE_VERSION, REDIS_VERSION};
 use crate::state::server::Server;
-use crate::stats::LOG_LINES_DROPPED;
+use crate::stats::{LOG_LINES_DROPPED, Rate};
 use std::sync::atomic::{AtomicU64, Ordering};
 use tandem_proto::command::MODULES;
 use text::{field, line};
@@ -63,6 +65,7 @@ pub fn render(server: &Server, wanted: &[String]) -> String {
                 text.push_str("\r\n");
             }
             one(server, section, &mut text);
+            absent::about(section, &mut text);
             if section == "stats" && !default && !asks(&["persistence"]) {
                 // Tools for Pika look for this field here.
                 storage::about_requests(server, &mut text);
@@ -75,7 +78,7 @@ pub fn render(server: &Server, wanted: &[String]) -> String {
 fn one(server: &Server, section: &str, out: &mut String) {
     match section {
         "server" => about_server(server, out),
-        "clients" => about_clients(server, out),
+        "clients" => clients::about(server, out),
         "memory" => about_memory(server, out),
         "persistence" => about_persistence(server, out),
         "stats" => about_stats(server, out),
@@ -116,12 +119,22 @@ fn about_server(server: &Server, out: &mut String) {
     let executable = std::env::current_exe().map(|path| path.display().to_string());
     line(out, "# Server");
     field(out, "redis_version", REDIS_VERSION);
+    field(
+        out,
+        "redis_build_id",
+        concat!("tandem-", env!("CARGO_PKG_VERSION")),
+    );
     field(out, "redis_mode", mode);
     field(out, "tandem_version", env!("CARGO_PKG_VERSION"));
     field(out, "os", std::env::consts::OS);
     field(out, "arch_bits", usize::BITS);
     field(out, "multiplexing_api", "epoll");
     field(out, "process_id", std::process::id());
+    field(
+        out,
+        "process_supervised",
+        config.get("supervised").unwrap_or_default(),
+    );
     field(out, "run_id", format!("{:0>40}", meta.instance_id));
     field(out, "tcp_port", config.client_port());
     field(out, "server_id", meta.server_id);
@@ -130,24 +143,12 @@ fn about_server(server: &Server, out: &mut String) {
     field(out, "uptime_in_days", uptime / 86_400);
     field(out, "hz", config.hz);
     field(out, "configured_hz", config.hz);
+    // Redis has 24 bits of seconds here.
+    field(out, "lru_clock", wall_ms() / 1000 % (1 << 24));
     field(out, "executable", executable.unwrap_or_default());
     let file = config.file.as_ref().map(|path| path.display().to_string());
     field(out, "config_file", file.unwrap_or_default());
     field(out, "io_threads_active", u8::from(server.workers() > 1));
-}
-
-fn about_clients(server: &Server, out: &mut String) {
-    line(out, "# Clients");
-    field(out, "connected_clients", server.clients.count());
-    field(out, "cluster_connections", 0);
-    field(out, "maxclients", server.clients_max());
-    let clients = server.clients.list();
-    let postponed = clients.iter().filter(|(_, client)| client.is_postponed());
-    let blocked = server.frontend.blocked.count() + postponed.count();
-    field(out, "blocked_clients", blocked);
-    let listening = clients.iter().filter(|(_, client)| client.is_listening());
-    field(out, "pubsub_clients", listening.count());
-    field(out, "tracking_clients", server.tracker.totals().clients);
 }
 
 /// Estimates the part of the resident memory that is not fragmentation: the program, the objects and the block cache.
@@ -174,13 +175,34 @@ fn about_memory(server: &Server, out: &mut String) {
     let peak = pressure.peak();
     field(out, "used_memory_peak", peak);
     field(out, "used_memory_peak_human", text::human(peak));
-    let ratio = resident as f64 / explained_bytes(server, resident) as f64;
+    let percent = 100.0 * used.max(1) as f64 / peak.max(used).max(1) as f64;
+    field(out, "used_memory_peak_perc", format!("{percent:.2}%"));
+    field(out, "used_memory_startup", pressure.startup_bytes);
+    // `used_memory` counts only objects.
+    field(out, "used_memory_overhead", 0);
+    field(out, "used_memory_dataset", used);
+    field(out, "used_memory_dataset_perc", "100.00%");
+    field(out, "mem_clients_normal", clients::buffered_bytes(server));
+    field(out, "mem_allocator", "mimalloc");
+    let explained = explained_bytes(server, resident);
+    field(
+        out,
+        "mem_fragmentation_bytes",
+        resident.saturating_sub(explained),
+    );
+    let ratio = resident as f64 / explained as f64;
     field(out, "mem_fragmentation_ratio", format!("{ratio:.2}"));
     field(out, "total_system_memory", total);
     field(out, "total_system_memory_human", text::human(total));
     let (scripts, script_bytes) = server.scripts.size();
     let functions = server.functions.known();
     field(out, "used_memory_scripts", script_bytes);
+    field(
+        out,
+        "used_memory_scripts_human",
+        text::human(script_bytes as u64),
+    );
+    field(out, "used_memory_scripts_eval", script_bytes);
     field(out, "number_of_cached_scripts", scripts);
     field(out, "number_of_functions", functions.function_count());
     field(out, "number_of_libraries", functions.all.len());
@@ -189,8 +211,6 @@ fn about_memory(server: &Server, out: &mut String) {
     field(out, "memory_budget", memory::total_bytes(maxmemory));
     field(out, "memory_available", available.bytes);
     field(out, "memory_available_source", available.file.display());
-    // Memory of removed keys is freed at once.
-    field(out, "lazyfree_pending_objects", 0);
     let eviction = server.instance.config.read().eviction;
     field(out, "maxmemory_policy", eviction.policy.name());
     field(out, "maxdata", eviction.maxdata);
@@ -217,10 +237,9 @@ fn about_persistence(server: &Server, out: &mut String) {
     field(out, "rdb_bgsave_in_progress", u8::from(saving));
     let saved = server.stats.last_save.load(Ordering::Relaxed);
     field(out, "rdb_last_save_time", saved);
-    field(out, "rdb_last_bgsave_status", "ok");
+    about_saves(server, out);
     field(out, "aof_enabled", 1);
     field(out, "aof_rewrite_in_progress", u8::from(saving));
-    field(out, "aof_last_bgrewrite_status", "ok");
     field(out, "aof_last_write_status", status);
     let written: u64 = opened.iter().map(|database| database.log.written().0).sum();
     field(out, "aof_current_size", written);
@@ -243,6 +262,23 @@ fn about_persistence(server: &Server, out: &mut String) {
     }
 }
 
+/// Writes the results of `SAVE`, `BGSAVE` and `BGREWRITEAOF`, each of which creates a checkpoint.
+fn about_saves(server: &Server, out: &mut String) {
+    let saves = &server.stats.saves;
+    let status = if saves.has_failed() { "err" } else { "ok" };
+    let seconds = |ms: Option<u64>| ms.map_or(-1, |ms| (ms / 1000) as i64);
+    let last = seconds(saves.last_ms());
+    let current = seconds(saves.current_ms(wall_ms()));
+    field(out, "rdb_saves", saves.count());
+    field(out, "rdb_last_bgsave_status", status);
+    field(out, "rdb_last_bgsave_time_sec", last);
+    field(out, "rdb_current_bgsave_time_sec", current);
+    field(out, "aof_rewrites", saves.count());
+    field(out, "aof_last_bgrewrite_status", status);
+    field(out, "aof_last_rewrite_time_sec", last);
+    field(out, "aof_current_rewrite_time_sec", current);
+}
+
 fn about_stats(server: &Server, out: &mut String) {
     let stats = &server.stats;
     let get = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
@@ -251,10 +287,13 @@ fn about_stats(server: &Server, out: &mut String) {
     line(out, "# Stats");
     field(out, "total_connections_received", get(&stats.connections));
     field(out, "total_commands_processed", stats.commands_total());
-    let rate = get(&stats.commands_per_second);
+    let rate = stats.command_rate.per_second();
     field(out, "instantaneous_ops_per_sec", rate);
     field(out, "total_net_input_bytes", get(&stats.input_bytes));
     field(out, "total_net_output_bytes", get(&stats.output_bytes));
+    let kbps = |rate: &Rate| format!("{:.2}", rate.per_second() as f64 / 1024.0);
+    field(out, "instantaneous_input_kbps", kbps(&stats.input_rate));
+    field(out, "instantaneous_output_kbps", kbps(&stats.output_rate));
     field(out, "rejected_connections", get(&stats.rejected));
     let failures = server.frontend.failures.count();
     field(out, "acl_access_denied_auth", failures);
@@ -273,7 +312,6 @@ fn about_stats(server: &Server, out: &mut String) {
     field(out, "sync_partial_err", lost);
     field(out, "expired_keys", get(&stats.expired));
     field(out, "expired_subkeys", get(&stats.expired_fields));
-    field(out, "migrate_cached_sockets", 0);
     field(out, "evicted_keys", get(&stats.evicted_keys));
     field(out, "evicted_clients", get(&stats.evicted_clients));
     field(out, "evicted_objects", get(&stats.unloaded));

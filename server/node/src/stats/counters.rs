@@ -3,6 +3,7 @@
 
 use super::commands::{CommandStats, Latencies};
 use super::hotkeys::Hotkeys;
+use super::saves::Saves;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_proto::command::{CommandSpec, Flags};
 
@@ -45,6 +46,25 @@ impl Family {
     }
 }
 
+/// The growth of a counter in the last second.
+#[derive(Debug, Default)]
+pub struct Rate {
+    total: AtomicU64,
+    per_second: AtomicU64,
+}
+
+impl Rate {
+    fn sample(&self, total: u64) {
+        let previous = self.total.swap(total, Ordering::Relaxed);
+        self.per_second
+            .store(total.saturating_sub(previous), Ordering::Relaxed);
+    }
+
+    pub fn per_second(&self) -> u64 {
+        self.per_second.load(Ordering::Relaxed)
+    }
+}
+
 /// Statistics since the start.
 #[derive(Debug, Default)]
 pub struct Stats {
@@ -74,8 +94,10 @@ pub struct Stats {
     pub evicted_clients: AtomicU64,
     pub input_bytes: AtomicU64,
     pub output_bytes: AtomicU64,
-    /// Commands in the last second.
-    pub commands_per_second: AtomicU64,
+    pub command_rate: Rate,
+    pub input_rate: Rate,
+    pub output_rate: Rate,
+    pub saves: Saves,
     /// Unix seconds of the last successful `SAVE`, or of the start.
     pub last_save: AtomicU64,
     /// Whether a `SAVE` is in progress.
@@ -101,6 +123,15 @@ impl Stats {
     /// Returns the number of commands.
     pub fn commands_total(&self) -> u64 {
         self.families().iter().sum()
+    }
+
+    /// Updates the rates. Must be called once a second.
+    pub fn sample_rates(&self) {
+        self.command_rate.sample(self.commands_total());
+        self.input_rate
+            .sample(self.input_bytes.load(Ordering::Relaxed));
+        self.output_rate
+            .sample(self.output_bytes.load(Ordering::Relaxed));
     }
 
     /// Resets the statistics (`CONFIG RESETSTAT`).

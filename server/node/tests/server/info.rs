@@ -295,3 +295,38 @@ fn the_size_of_a_trimming_step_is_configurable() {
     }
     assert_eq!(client.integer(&["XLEN", "s"]), 2);
 }
+
+#[test]
+fn info_has_the_fields_that_dashboards_read() {
+    let site = Site::start(&[]);
+    let [mut client, mut popping, mut reading] = [(); 3].map(|()| site.client());
+    client.line("XGROUP CREATE s g 0 MKSTREAM");
+    client.ok(&["SAVE"]);
+    popping.ask_line("BLMOVE l m LEFT LEFT 100");
+    reading.ask_line("XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
+    site.wait_for_blocked(2);
+    for (name, value) in [
+        ("clients_in_timeout_table", "1"),
+        ("total_blocking_keys", "2"),
+        ("total_blocking_keys_on_nokey", "1"),
+        ("rdb_saves", "1"),
+        ("rdb_current_bgsave_time_sec", "-1"),
+        ("latest_fork_usec", "0"),
+        ("process_supervised", "no"),
+    ] {
+        assert_eq!(
+            client.info("default", name).as_deref(),
+            Some(value),
+            "{name}"
+        );
+    }
+    let peak = client
+        .info("memory", "used_memory_peak_perc")
+        .expect("a field");
+    let percent: f64 = peak
+        .strip_suffix('%')
+        .expect("a percentage")
+        .parse()
+        .expect("a number");
+    assert!((0.0..=100.0).contains(&percent), "{peak}");
+}
