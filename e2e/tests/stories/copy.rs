@@ -1,6 +1,7 @@
 //! `tandem copy` and `tandem compare` against a real Redis and a real Kvrocks.
 
 mod files;
+mod floats;
 mod hosted;
 mod late;
 mod pika;

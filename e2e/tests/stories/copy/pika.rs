@@ -1,4 +1,4 @@
-//! A source with the peculiar replies of Pika 3.0, which is not packaged.
+//! Sources with the peculiar replies of Pika 3.0 and of Kvrocks 2.15, which are not packaged.
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -11,10 +11,16 @@ use tandem_support::reference::Redis;
 use super::{Copying, run_all};
 
 /// Parts of Redis' replies, and replacements of the same length.
-const CHANGES: [(&str, &str); 2] = [("-ERR ", "-Err "), ("redis_git_dirty:", "pika_version:3.0")];
+type Changes = &'static [(&'static str, &'static str)];
+
+const PIKA: Changes = &[("-ERR ", "-Err "), ("redis_git_dirty:", "pika_version:3.0")];
+const KVROCKS: Changes = &[
+    ("redis_git_dirty:", "kvrocks_version:"),
+    (":keys=1,", ":keys=0,"),
+];
 
 /// Relays one connection, and changes the replies. They must be short and in ASCII.
-fn relay(mut client: TcpStream, port: u16) -> io::Result<()> {
+fn relay(mut client: TcpStream, port: u16, changes: Changes) -> io::Result<()> {
     let mut redis = TcpStream::connect(("127.0.0.1", port))?;
     let (mut from, mut to) = (client.try_clone()?, redis.try_clone()?);
     thread::spawn(move || io::copy(&mut from, &mut to));
@@ -22,9 +28,21 @@ fn relay(mut client: TcpStream, port: u16) -> io::Result<()> {
     while let count @ 1.. = redis.read(&mut buffer)? {
         let reply = String::from_utf8_lossy(&buffer[..count]).into_owned();
         let change = |reply: String, (old, new): &(&str, &str)| reply.replace(old, new);
-        client.write_all(CHANGES.iter().fold(reply, change).as_bytes())?;
+        client.write_all(changes.iter().fold(reply, change).as_bytes())?;
     }
     Ok(())
+}
+
+/// Returns the address of a relay to Redis.
+fn disguise(port: u16, changes: Changes) -> Result<Instance> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let source = Instance::at(listener.local_addr()?.port());
+    thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            thread::spawn(move || relay(client, port, changes));
+        }
+    });
+    Ok(source)
 }
 
 #[test]
@@ -34,16 +52,27 @@ fn hashes_are_copied_from_an_old_pika() -> Result<()> {
     let unknown = ["HPEXPIRETIME", "HTTL"].map(|name| ["--rename-command", name, ""]);
     let (redis, target) = (Redis::start_current(&unknown.concat()), Server::start(&[])?);
     run_all(Instance::at(redis.port), &["HSET hash f v", "SET key v"])?;
-    let (listener, port) = (TcpListener::bind("127.0.0.1:0")?, redis.port);
-    let source = Instance::at(listener.local_addr()?.port());
-    thread::spawn(move || {
-        for client in listener.incoming().flatten() {
-            thread::spawn(move || relay(client, port));
-        }
-    });
+    let source = disguise(redis.port, PIKA)?;
     Copying::start(source, &target, &["--no-follow"])?
         .ends_with(0, &["note: with Pika", "all 2 keys are equal"])?;
     let value: String = target.instance().ask(&["HGET", "hash", "f"])?;
     assert_eq!(value, "v");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs Redis 8 and Valkey 9"]
+fn numbered_databases_of_kvrocks_are_copied_and_reported() -> Result<()> {
+    let _story = Story::begin();
+    let redis = Redis::start_current(&[]);
+    let target = Server::start(&[])?;
+    run_all(
+        Instance::at(redis.port),
+        &["SET k two", "MOVE k 2", "SET k five", "MOVE k 5"],
+    )?;
+    let source = disguise(redis.port, KVROCKS)?;
+    Copying::start(source, &target, &["--no-follow", "--other-database", "2"])?
+        .ends_with(0, &["database 5 has keys too", "all 1 keys are equal"])?;
+    assert_eq!(target.instance().ask::<String>(&["GET", "k"])?, "two");
     Ok(())
 }
