@@ -48,7 +48,7 @@ pub use dump::file::{RdbFile, RdbItem, RdbKey};
 pub use dump::libraries::{dump_libraries, read_libraries};
 pub use dump::piece::Piece;
 pub use env::{Env, Style};
-pub use expiry::fields::count_named_fields;
+pub use expiry::fields::NamedFields;
 pub use export::changes::{describe_change, describe_content, describe_libraries};
 pub use export::file::RdbWriter;
 pub use export::key::KeyState;
