@@ -5,6 +5,7 @@ pub(crate) mod encode;
 pub(crate) mod written;
 
 use crate::context::Context;
+use crate::document::Content;
 use crate::effect::{Kind, Watermark};
 use crate::hyperloglog;
 use crate::origin::{Dot, OriginIndex, Origins};
@@ -174,7 +175,24 @@ impl<'a> Cell<'a> {
         if kind == Kind::Bloom && self.dots.len() > 1 {
             return self.union(hide).map(Cow::Owned);
         }
+        if kind == Kind::Json && self.dots.len() > 1 {
+            let contenders = self.clone().contenders(kind, hide);
+            return contenders.parts(hide, origins).shown(kind);
+        }
         self.parts(hide, origins).shown(kind)
+    }
+
+    /// Leaves out the writes to a document that lose whatever their stamps are (rule 22).
+    #[inline]
+    pub(crate) fn contenders(mut self, kind: Kind, hide: Stamp) -> Self {
+        if kind == Kind::Json && self.dots.len() > 1 {
+            let form = |one: &Sibling<'_>| Content::decode(one.value).form;
+            let seen = self.dots.iter().filter(|one| one.stamp > hide);
+            let forms: Vec<_> = seen.map(form).collect();
+            self.dots
+                .retain(|one| !forms.iter().any(|other| form(one).yields_to(*other)));
+        }
+        self
     }
 
     /// Returns the bits that any write has set (rule 23).

@@ -22,6 +22,7 @@ mod concurrency;
 pub mod context;
 mod cursor;
 mod deadline;
+pub mod document;
 pub mod draft;
 pub mod effect;
 pub mod history;

@@ -139,9 +139,15 @@ fn transfer(request: &CopyRequest<'_>, kind: Kind, source: &Draft<'_>, target: &
         return;
     }
     target.delete(request.target);
+    let salt = target.change_hash();
     for (element, value) in source.by_insertion(request.source, kind) {
         if kind == Kind::List {
             target.push(request.target, Side::Right, &value);
+        } else if kind == Kind::Json {
+            let mut name = element.to_vec();
+            let mut value = value.into_owned();
+            tandem_merge::document::renew(&mut name, &mut value, salt);
+            target.put(request.target, kind, &name, &value);
         } else {
             target.put(request.target, kind, element, &value);
         }

@@ -2,10 +2,12 @@
 
 use super::Draft;
 use super::pending::{Pending, Reference};
+use crate::document;
 use crate::effect::Kind;
 use crate::position::Side;
 use crate::record::RECORD_BYTES_MAX;
 use crate::stamp::{NEVER, Stamp};
+use siphasher::sip::SipHasher13;
 
 impl Draft<'_> {
     /// `RENAME`: replaces `dst` by the visible content of `src`. Returns false if `src` is not visible.
@@ -27,16 +29,30 @@ impl Draft<'_> {
         self.bytes + self.shown_bytes(key) < RECORD_BYTES_MAX / 2 && self.transfer(key, key, false)
     }
 
+    /// Returns a hash that tells the next change apart from all others, of any writer (rule 22).
+    pub fn change_hash(&self) -> u64 {
+        let writer = self.origin().map_or(0, |origin| {
+            origin.incarnation ^ (u64::from(origin.server_id.0) << 32) ^ (origin.epoch.0 << 16)
+        });
+        SipHasher13::new_with_keys(writer, self.now).hash(&self.changes.to_le_bytes())
+    }
+
     fn transfer(&mut self, src: &[u8], dst: &[u8], take: bool) -> bool {
         let Some(kind) = self.kind(src) else {
             return false;
         };
         let deadline = self.deadline(src);
         let field_deadlines = self.field_deadlines(src);
-        let elements: Vec<(Vec<u8>, Vec<u8>)> = self
+        let mut elements: Vec<(Vec<u8>, Vec<u8>)> = self
             .by_insertion(src, kind)
             .map(|(name, value)| (name.to_vec(), value.into_owned()))
             .collect();
+        if kind == Kind::Json {
+            let salt = self.change_hash();
+            for (name, value) in &mut elements {
+                document::renew(name, value, salt);
+            }
+        }
         if take {
             self.clear(src);
         }
@@ -70,6 +86,10 @@ impl Draft<'_> {
         let (Some(source), Some(kind)) = (self.base(src), self.kind(src)) else {
             return false;
         };
+        // A reference would keep the generation of the source (rule 22).
+        if kind == Kind::Json && !moves && self.concurrency.is_possible() {
+            return false;
+        }
         let is_as_stored = !self.keys.contains(src) && source.hidden_upto(self.now) == 0;
         let is_collection = kind != Kind::String && !source.has_other_than(kind);
         if src == dst || !is_as_stored || !is_collection || !self.objects.may_refer_to(source) {

@@ -179,6 +179,7 @@ impl<'o> Pending<'o> {
             return Parts::of(Some(text.into()));
         }
         let view = base.map_or_else(Cell::default, |base| base.cell(kind, element, origins));
+        let view = view.contenders(kind, self.hide);
         match touched {
             None => view.parts(self.hide, origins),
             Some(cell) => {
