@@ -7,9 +7,10 @@ use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use jiff::Timestamp;
 use tandem_link::backup::{BackupError, Logged, Position, for_each_record};
+use tandem_merge::document::{Content, Form, has_content};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::{
-    CellId, Deadline, Effect, EffectReader, End, Kind, NEVER, Number, Stamp, score, split_json,
+    CellId, Deadline, Effect, EffectReader, End, Kind, NEVER, Number, Stamp, score,
 };
 use tandem_operator_core::view;
 
@@ -240,11 +241,9 @@ fn describe(effect: &Effect<'_>) -> Option<String> {
                 Kind::String if !element.is_empty() => {
                     return Some(format!("change a part of {key}"));
                 }
-                Kind::Json => match split_json(value).1 {
-                    [] => return None,
-                    // Every change also writes the objects and arrays around it, which look like new ones.
-                    [b'{' | b'['] => return Some(format!("change the JSON of {key}")),
-                    text => format!(" = {}", quoted(text, VALUE_BYTES)),
+                Kind::Json => match json_value(element, value) {
+                    Some(text) => format!(" = {text}"),
+                    None => return Some(format!("change the JSON of {key}")),
                 },
                 Kind::Set | Kind::Stream | Kind::Bloom => String::new(),
                 Kind::Zset => format!(" = {}", score(value)),
@@ -257,10 +256,23 @@ fn describe(effect: &Effect<'_>) -> Option<String> {
         Effect::Remove {
             cell: CellId::Element(kind, element),
             ..
-        } if kind != Kind::FieldExpiry => {
+        } if kind != Kind::FieldExpiry && (kind != Kind::Json || has_content(element)) => {
             format!("remove {key}{}", element_name(kind, element))
         }
         Effect::Put { .. } | Effect::Remove { .. } | Effect::Others { .. } => return None,
+    })
+}
+
+/// Returns the value that a client has written to a cell of a document. Other cells only accompany a change.
+fn json_value(name: &[u8], cell: &[u8]) -> Option<String> {
+    let content = Content::decode(cell);
+    if !has_content(name) || matches!(content.form, Form::Earlier | Form::Unpacked) {
+        return None;
+    }
+    Some(match content.body {
+        [b'{', 0, ..] => "a large object".to_owned(),
+        [b'[', 0, ..] => "a large array".to_owned(),
+        text => quoted(text, VALUE_BYTES),
     })
 }
 

@@ -151,16 +151,24 @@ fn identify(conflicts: Vec<Conflict>) -> Vec<((ConflictId, usize), Conflict)> {
 impl Entry {
     /// Escapes the key, the field and the values of a conflict.
     pub fn of(conflict: &Conflict) -> Self {
+        // A journal that omits values has none on either side.
+        let removes_json = |write: &Write, other: &Write| {
+            conflict.rule == Rule::ReplacedParent && write.value.is_none() && other.value.is_some()
+        };
         Self {
             database: conflict.database,
             key: escape(&conflict.key),
             field: conflict.field.as_deref().map(escape),
             rule: conflict.rule.name(),
             loser: Side {
-                is_removal: conflict.rule == Rule::WriteOverRemoval,
+                is_removal: conflict.rule == Rule::WriteOverRemoval
+                    || removes_json(&conflict.loser, &conflict.winner),
                 ..Side::of(&conflict.loser)
             },
-            winner: Side::of(&conflict.winner),
+            winner: Side {
+                is_removal: removes_json(&conflict.winner, &conflict.loser),
+                ..Side::of(&conflict.winner)
+            },
         }
     }
 }

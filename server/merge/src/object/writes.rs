@@ -1,11 +1,12 @@
-//! The writes of a key's type and TTL, in every form and without allocation.
+//! The writes of a key's type, TTL and elements, in every form and without allocation.
 
 use super::general::{TtlDot, TypeDot};
 use super::packed::{self, Scalar};
 use super::{Form, Object};
+use crate::cell::Cell;
 use crate::context::Context;
 use crate::effect::Kind;
-use crate::origin::Dot;
+use crate::origin::{Dot, Origins};
 use crate::stamp::ms_of;
 
 impl Object {
@@ -42,6 +43,20 @@ impl Object {
             Form::General(general) => (None, &general.ttl[..]),
         };
         one.into_iter().chain(many.iter().copied())
+    }
+
+    /// Iterates over the cells after a name, in a collection that is ordered by the bytes of its names.
+    pub(crate) fn cells_after<'o, 'n>(
+        &'o self,
+        kind: Kind,
+        name: &'n [u8],
+        origins: &'o Origins,
+    ) -> impl Iterator<Item = (&'o [u8], Cell<'o>)> + use<'o, 'n> {
+        let table = self.table(kind);
+        let rows = table.map(|table| table.rows_after(Some(name), origins));
+        let many = rows.into_iter().flatten().map(|row| (row.name, row.cell()));
+        let few = table.is_none().then(|| self.cells(kind));
+        many.chain(few.into_iter().flatten().filter(move |(it, _)| *it > name))
     }
 
     /// Whether a context is known to cover every write, without a look at any element.

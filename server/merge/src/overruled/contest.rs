@@ -1,10 +1,12 @@
 //! Decides whether one of two concurrent writes to a key loses, and describes the conflict.
 
+use super::document::{Document, form, prevailing};
 use super::found::Found;
 use super::text;
 use crate::cell::counter::parse_number;
 use crate::cell::written::Written;
 use crate::cell::{Cell, Sibling, rank};
+use crate::document::Form;
 use crate::effect::Kind;
 use crate::hyperloglog::HyperLogLog;
 use crate::object::{Object, TypeDot};
@@ -43,9 +45,13 @@ impl<'a> Contest<'a> {
         self.losers.contains(&dot)
     }
 
-    /// Compares two values of an element (rule 1).
+    /// Compares two values of an element (rule 1), each with the object that holds it.
     #[cold]
-    pub(super) fn values(&mut self, kind: Kind, name: &[u8], mut both: [Sibling<'_>; 2]) {
+    pub(super) fn values(&mut self, kind: Kind, name: &[u8], held: [(&Object, Sibling<'_>); 2]) {
+        if kind == Kind::Json {
+            return self.json_values(name, held);
+        }
+        let mut both = held.map(|(_, write)| write);
         let is_united = |one: &Sibling<'_>| HyperLogLog::read(one.value.into()).is_some();
         if both.iter().all(is_united) {
             return;
@@ -64,6 +70,48 @@ impl<'a> Contest<'a> {
         }
     }
 
+    fn json_values(&mut self, name: &[u8], mut held: [(&Object, Sibling<'_>); 2]) {
+        let origins = self.origins;
+        let both = held.map(|(_, write)| write);
+        if both.iter().any(|one| form(*one) == Form::Unpacked) {
+            return;
+        }
+        if prevailing(&both, origins) == Some(both[0]) {
+            held.reverse();
+        }
+        let [lost, kept] =
+            held.map(|(object, write)| Document { object, origins }.text(name, write.value));
+        if lost == kept && lost.is_complete {
+            return;
+        }
+        let [(_, loser), (_, winner)] = held;
+        let rule = if form(loser).yields_to(form(winner)) {
+            Rule::ReplacedParent
+        } else {
+            Rule::LaterValue
+        };
+        self.note(
+            rule,
+            text::field(Kind::Json, name).as_deref(),
+            ((loser.dot, loser.stamp), Some(&lost.bytes[..])),
+            ((winner.dot, winner.stamp), Some(&kept.bytes[..])),
+        );
+    }
+
+    /// Notes a change to a JSON cell whose object or array is gone (rule 22). An unknown winner borrows its time.
+    pub(super) fn replaced(&mut self, name: &[u8], loser: Write, winner: Option<&Write>) {
+        let winner = winner.cloned().unwrap_or(Write {
+            server_id: ServerId::NONE,
+            epoch: Epoch::NONE,
+            incarnation: 0,
+            sequence: 0,
+            time_ms: loser.time_ms,
+            value: None,
+        });
+        let field = text::field(Kind::Json, name);
+        self.add(Rule::ReplacedParent, field.as_deref(), loser, winner);
+    }
+
     /// Notes the increments of a merged cell that do not count, because its value is not a number (rule 9).
     pub(super) fn increments(
         &mut self,
@@ -72,7 +120,11 @@ impl<'a> Contest<'a> {
         cell: &Cell<'_>,
         are_rivals: AreRivals<'_>,
     ) {
-        let Some(winner) = shown(cell, self.origins) else {
+        let winner = match kind {
+            Kind::Json => prevailing(&cell.dots, self.origins),
+            _ => shown(cell, self.origins),
+        };
+        let Some(winner) = winner else {
             return;
         };
         for (origin, entry) in cell.live_entries(0) {
@@ -122,7 +174,8 @@ impl<'a> Contest<'a> {
             incarnation: 0,
             ..describe((winner, None), self.origins)
         };
-        self.add(Rule::WriteOverRemoval, field, loser, (winner, Some(value)));
+        let winner = describe((winner, Some(value)), self.origins);
+        self.add(Rule::WriteOverRemoval, field, loser, winner);
     }
 
     #[cold]
@@ -137,12 +190,12 @@ impl<'a> Contest<'a> {
         if field.is_none() {
             self.losers.push(dot);
         }
+        let winner = describe(winner, self.origins);
         self.add(rule, field, describe(loser, self.origins), winner);
     }
 
-    fn add(&mut self, rule: Rule, field: Option<&[u8]>, loser: Write, winner: Party<'_>) {
+    fn add(&mut self, rule: Rule, field: Option<&[u8]>, loser: Write, winner: Write) {
         let key = self.key;
-        let origins = self.origins;
         let database = self.found.database;
         let name_bytes = key.len() + field.map_or(0, <[u8]>::len);
         self.found.add(name_bytes, || Conflict {
@@ -151,12 +204,12 @@ impl<'a> Contest<'a> {
             field: field.map(<[u8]>::to_vec),
             rule,
             loser,
-            winner: describe(winner, origins),
+            winner,
         });
     }
 }
 
-fn describe(((dot, stamp), value): Party<'_>, origins: &Origins) -> Write {
+pub(super) fn describe(((dot, stamp), value): Party<'_>, origins: &Origins) -> Write {
     let origin = origins.named(dot.origin);
     Write {
         server_id: origin.server_id,
@@ -184,7 +237,7 @@ pub(super) fn only_element(object: &Object) -> Option<(Kind, &[u8])> {
     let kind = object.creation_if_small()?.kind;
     let mut cells = object.cells(kind);
     let (name, _) = cells.next()?;
-    (kind != Kind::List && cells.next().is_none()).then_some((kind, name))
+    (!matches!(kind, Kind::List | Kind::Json) && cells.next().is_none()).then_some((kind, name))
 }
 
 /// Returns the write of a cell that readers see.

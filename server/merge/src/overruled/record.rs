@@ -198,7 +198,8 @@ impl<'a> Meeting<'a> {
             && (kind != Kind::List || !position::is_push(name))
         {
             for rival in self.rivals(kind, name) {
-                self.contest.values(kind, name, [rival, write]);
+                self.contest
+                    .values(kind, name, [(self.object, rival), (self.object, write)]);
             }
             self.compare_increments(kind, name);
         }
@@ -226,7 +227,7 @@ impl<'a> Meeting<'a> {
         let winner = self
             .rivals(kind, name)
             .max_by_key(|one| rank(one.dot, one.stamp, origins));
-        if let Some(winner) = winner.filter(|one| !text::is_container(kind, one.value)) {
+        if let Some(winner) = winner.filter(|one| !text::is_repeated(kind, one.value)) {
             let value = text::value(kind, winner.value);
             let winner = Sibling {
                 dot: winner.dot,

@@ -1,8 +1,11 @@
 //! Follows a record while it is applied, and decides which keys are worth a comparison. Concurrent writes survive the
 //! record, so most comparisons can wait until applying it has shown that there are any.
 
+use super::contest::Contest;
+use super::document::Document;
 use super::found::Found;
 use super::record::{Arrival, Meeting};
+use super::replaced::{Endangered, json_name, note_late};
 use crate::effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Watermarks};
 use crate::object::Object;
 use crate::origin::Origins;
@@ -27,6 +30,8 @@ pub struct Search<'a> {
     effects: EffectReader<'a>,
     /// The reports of those that were applied.
     rivals: Rivals,
+    /// Present once an effect on the current key has concerned a JSON document.
+    endangered: Option<Box<Endangered>>,
 }
 
 impl<'a> Search<'a> {
@@ -38,6 +43,7 @@ impl<'a> Search<'a> {
             found,
             effects: EffectReader::new(effects),
             rivals: Rivals::Absent,
+            endangered: None,
         }
     }
 
@@ -46,11 +52,18 @@ impl<'a> Search<'a> {
     #[inline]
     pub fn before<'o>(
         &mut self,
-        object: impl FnOnce() -> Option<&'o Object>,
+        object: impl Fn() -> Option<&'o Object>,
         effect: &Effect<'_>,
         rest: &EffectReader<'_>,
         origins: &Origins,
     ) {
+        let is_json = match effect {
+            Effect::Clear { .. } => object().is_some_and(|it| it.has_visible(Kind::Json, 0)),
+            _ => json_name(effect).is_some(),
+        };
+        if is_json && self.endangered.is_none() {
+            self.watch_document(object(), origins);
+        }
         match effect {
             Effect::Clear { .. } if !rest.has_more_on_key() => {
                 if let Some(object) = object().filter(|it| !it.is_seen_by(self.record.context)) {
@@ -83,7 +96,11 @@ impl<'a> Search<'a> {
         if rest.has_more_on_key() {
             return;
         }
+        let endangered = self.endangered.take();
         if let Some(object) = object() {
+            if let Some(endangered) = endangered {
+                self.compare_document(*endangered, Document { object, origins });
+            }
             let is_concurrent = |dot| self.record.is_concurrent(dot);
             let is_contested = object.is_contested_counter(is_concurrent);
             self.rivals |= Rivals::possible_if(is_contested);
@@ -93,6 +110,38 @@ impl<'a> Search<'a> {
         }
         self.effects = rest.clone();
         self.rivals = Rivals::Absent;
+    }
+
+    #[inline(never)]
+    fn watch_document(&mut self, object: Option<&Object>, origins: &Origins) {
+        let absent = Object::new(&[]);
+        let object = object.unwrap_or(&absent);
+        let before = Document { object, origins };
+        let endangered = Endangered::by(self.record, self.effects_on_key(), before);
+        self.endangered = Some(Box::new(endangered));
+    }
+
+    #[inline(never)]
+    fn compare_document(&mut self, endangered: Endangered, after: Document<'_>) {
+        let effects = self.effects_on_key();
+        let mut contest = Contest::new(after.object.key(), after.origins, self.found);
+        endangered.note_hidden(self.record, after, &mut contest);
+        note_late(self.record, effects, after, &mut contest);
+    }
+
+    /// Iterates over the effects on the current key. A flush or a copy may precede them, as the search is told of neither.
+    fn effects_on_key(&self) -> impl Iterator<Item = Effect<'a>> + use<'a> {
+        let mut reader = self.effects.clone();
+        let mut has_more = true;
+        std::iter::from_fn(move || {
+            if !has_more {
+                return None;
+            }
+            let effect = reader.next_effect().ok()??;
+            has_more = reader.has_more_on_key()
+                || matches!(effect, Effect::Flush { .. } | Effect::Copy { .. });
+            Some(effect)
+        })
     }
 
     /// Compares the object with the effects on it, which end `bytes_left` before the end of the record.

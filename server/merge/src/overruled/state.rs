@@ -1,9 +1,11 @@
 //! The conflicts between two states of a key, or between the same parts of them (merge-model.md, rule 6).
 
 use super::contest::{Contest, shown, typed};
+use super::document::Document;
 use super::expiry::disagree;
 use super::found::Found;
 use super::removals::Removals;
+use super::replaced::Replaced;
 use super::text;
 use crate::cell::{Cell, rank};
 use crate::effect::{CellId, Kind};
@@ -40,6 +42,60 @@ impl State<'_> {
 
 /// Finds the writes that [`merge_objects`] overrules for the same arguments.
 pub fn compare_states(
+    mine: Option<&Object>,
+    my_vv: &VersionVector,
+    theirs: Option<&Object>,
+    their_vv: &VersionVector,
+    origins: &Origins,
+    found: &mut Found,
+) {
+    Comparison::default().next_part(mine, my_vv, theirs, their_vv, origins, found);
+}
+
+/// The comparison of two states of one key, part by part.
+#[derive(Debug, Default)]
+pub struct Comparison {
+    replaced: Replaced,
+    has_seen_root: bool,
+}
+
+impl Comparison {
+    /// Does the work of [`compare_states`] for the next range of elements.
+    pub fn next_part(
+        &mut self,
+        mine: Option<&Object>,
+        my_vv: &VersionVector,
+        theirs: Option<&Object>,
+        their_vv: &VersionVector,
+        origins: &Origins,
+        found: &mut Found,
+    ) {
+        compare_cells(mine, my_vv, theirs, their_vv, origins, found);
+        let states = [(mine, their_vv), (theirs, my_vv)].map(|(object, other_vv)| {
+            let object = object.filter(|it| it.has_visible(Kind::Json, 0))?;
+            Some(State { object, other_vv })
+        });
+        if my_vv.is_empty() || states.iter().all(Option::is_none) {
+            return;
+        }
+        let merged = merge_objects(mine.cloned(), my_vv, theirs.cloned(), their_vv, origins);
+        let object = &merged.unwrap_or_else(|| Object::new(&[]));
+        let merged = Document { object, origins };
+        for state in states.into_iter().flatten() {
+            let object = state.object;
+            let document = Document { object, origins };
+            if !self.has_seen_root {
+                self.replaced.compare_root(document, merged);
+            }
+            let mut contest = Contest::new(object.key(), origins, found);
+            self.replaced
+                .compare(document, merged, |dot| state.is_news(dot), &mut contest);
+        }
+        self.has_seen_root = true;
+    }
+}
+
+fn compare_cells(
     mine: Option<&Object>,
     my_vv: &VersionVector,
     theirs: Option<&Object>,
@@ -127,7 +183,7 @@ impl States<'_> {
             let rivals = theirs.object.cell(kind, name, origins);
             for one in cell.dots.iter().filter(|one| mine.is_news(one.dot)) {
                 for other in rivals.dots.iter().filter(|it| theirs.is_news(it.dot)) {
-                    contest.values(kind, name, [*one, *other]);
+                    contest.values(kind, name, [(mine.object, *one), (theirs.object, *other)]);
                 }
             }
             let is_mixed = (has_value && theirs.has_new_increment(&rivals))

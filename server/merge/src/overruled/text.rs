@@ -1,8 +1,9 @@
-//! The elements that hold a client's values, and their names and values as that client knows them. The layouts of
-//! streams and documents are those of `stream/layout.rs` and `json/layout.rs` in `execute`.
+//! The elements that hold a client's values, and their names and values as that client knows them. The layout of
+//! streams is that of `stream/layout.rs` in `execute`.
 
-use crate::cell::counter::{Entry, split_json};
+use crate::cell::counter::Entry;
 use crate::codec::Reader;
+use crate::document::{self, Content, Form, Part};
 use crate::effect::{Kind, Number};
 use crate::object::score;
 use crate::stamp::{NEVER, Stamp, ms_of};
@@ -10,9 +11,6 @@ use std::borrow::Cow;
 use tandem_proto::number::shortest;
 
 const STREAM_ENTRY: u8 = 0;
-const JSON_ID_BYTES: usize = 12;
-const JSON_ELEMENT: u8 = 1;
-const JSON_MEMBER: u8 = 3;
 
 /// Whether an element has a client's value, of which only one of several concurrent writes stays.
 #[inline]
@@ -21,10 +19,7 @@ pub(super) fn is_contestable(kind: Kind, name: &[u8]) -> bool {
         Kind::Hash | Kind::Zset | Kind::List => true,
         Kind::String => name.is_empty(),
         Kind::Stream => name.first() == Some(&STREAM_ENTRY),
-        Kind::Json => matches!(
-            name.get(JSON_ID_BYTES).copied(),
-            None | Some(JSON_ELEMENT | JSON_MEMBER)
-        ),
+        Kind::Json => document::has_content(name),
         Kind::Set | Kind::FieldExpiry | Kind::Bloom => false,
     }
 }
@@ -34,9 +29,9 @@ pub(super) fn can_hide_increments(kind: Kind) -> bool {
     matches!(kind, Kind::String | Kind::Hash | Kind::Json)
 }
 
-/// Whether a value is an object or array of a document, which every change below it repeats.
-pub(super) fn is_container(kind: Kind, value: &[u8]) -> bool {
-    kind == Kind::Json && matches!(split_json(value).1, [b'{' | b'['])
+/// Whether a value of a document only accompanies a change, and no client has written it.
+pub(super) fn is_repeated(kind: Kind, value: &[u8]) -> bool {
+    kind == Kind::Json && matches!(Content::decode(value).form, Form::Earlier | Form::Unpacked)
 }
 
 /// Returns the field, member or id. Elements of lists and arrays have none, because indexes differ between instances.
@@ -50,8 +45,8 @@ pub(super) fn field(kind: Kind, name: &[u8]) -> Option<Cow<'_, [u8]>> {
             ))
         }
         Kind::Json => {
-            let member = name.get(JSON_ID_BYTES..)?.strip_prefix(&[JSON_MEMBER]);
-            member.map(Cow::Borrowed)
+            let (_, part, label) = document::split_name(name)?;
+            (part == Part::Members as u8).then_some(Cow::Borrowed(label))
         }
         Kind::String | Kind::List | Kind::FieldExpiry | Kind::Bloom => None,
     }
@@ -62,7 +57,11 @@ pub(super) fn value(kind: Kind, stored: &[u8]) -> Cow<'_, [u8]> {
     match kind {
         Kind::Zset => Cow::Owned(shortest(score(stored)).into_bytes()),
         Kind::Stream => entry(stored).map_or(Cow::Borrowed(stored), Cow::Owned),
-        Kind::Json => Cow::Borrowed(split_json(stored).1),
+        Kind::Json => Cow::Borrowed(match Content::decode(stored).body {
+            [b'{', 0, ..] => &b"{...}"[..],
+            [b'[', 0, ..] => &b"[...]"[..],
+            body => body,
+        }),
         _ => Cow::Borrowed(stored),
     }
 }

@@ -60,6 +60,8 @@ pub enum Rule {
     LongerExpiry,
     /// A write wins over a removal.
     WriteOverRemoval,
+    /// A change inside a JSON object or array loses to the replacement or removal of that value.
+    ReplacedParent,
 }
 
 impl Rule {
@@ -70,6 +72,7 @@ impl Rule {
             Self::LaterType,
             Self::LongerExpiry,
             Self::WriteOverRemoval,
+            Self::ReplacedParent,
         ];
         all.into_iter().find(|rule| rule.name().as_bytes() == name)
     }
@@ -81,6 +84,7 @@ impl Rule {
             Self::LaterType => "later-type",
             Self::LongerExpiry => "longer-expiry",
             Self::WriteOverRemoval => "write-over-removal",
+            Self::ReplacedParent => "replaced-parent",
         }
     }
 }

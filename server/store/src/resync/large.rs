@@ -15,7 +15,7 @@ use crate::error::{ResyncError, StoreError};
 use crate::hash::hash_key;
 use crate::scan_step::ScanStep;
 use crate::tree::OldRoots;
-use tandem_merge::overruled::{Found, compare_states};
+use tandem_merge::overruled::{Comparison, Found};
 use tandem_merge::{Object, Origins, PartEnd, VersionVector, merge_objects};
 
 /// Bytes of local elements that are merged at a time.
@@ -31,6 +31,8 @@ pub(super) struct LargeObjects<'d> {
     roots: OldRoots,
     /// The old collection of the current key, while all parts have matched it.
     matching: Option<OldCollection>,
+    /// The search for the conflicts of the current key.
+    comparison: Comparison,
 }
 
 impl<'d> LargeObjects<'d> {
@@ -43,6 +45,7 @@ impl<'d> LargeObjects<'d> {
             open: None,
             roots,
             matching: None,
+            comparison: Comparison::default(),
         }
     }
 
@@ -116,6 +119,9 @@ impl<'d> LargeObjects<'d> {
     ) -> Result<(), StoreError> {
         let origins = self.database.commit().history.origins.clone();
         self.side.learn(&origins);
+        if from.is_none() {
+            self.comparison = Comparison::default();
+        }
         loop {
             let own = match self.mode {
                 Mode::Merge => self.own_part(key, from.as_ref(), to)?,
@@ -128,7 +134,7 @@ impl<'d> LargeObjects<'d> {
             let range = (from.as_ref(), own.end.as_ref());
             let theirs = theirs.map(|theirs| theirs.part(range, usize::MAX, &origins).0);
             let mut found = Found::new(self.database.number);
-            compare_states(
+            self.comparison.next_part(
                 own.object.as_ref(),
                 &own.vv,
                 theirs.as_ref(),
