@@ -61,11 +61,17 @@ pub struct Data {
     pub history: History,
     /// Objects by key.
     pub objects: BTreeMap<Vec<u8>, Object>,
+    /// Whether JSON is written in the form of release 0.1.0, as during an upgrade.
+    pub keeps_earlier_json: bool,
 }
 
 impl Objects for Data {
     fn object(&self, key: &[u8]) -> Option<&Object> {
         self.objects.object(key)
+    }
+
+    fn packs_json(&self) -> bool {
+        !self.keeps_earlier_json
     }
 
     fn is_confirmed(&self, dot: Dot) -> bool {
@@ -235,7 +241,9 @@ impl Site {
         let known = Some(self.data.history.origins.intern(origin));
         let mut out = EffectWriter::default();
         if let Some(commands) = commands {
-            let Data { history, objects } = &self.data;
+            let Data {
+                history, objects, ..
+            } = &self.data;
             let mut draft = Draft::new(&self.data, &history.origins, known, stamp);
             commands(&mut draft, objects);
             draft.finish(&mut out);
@@ -367,6 +375,7 @@ impl Site {
         let mut side = Data {
             history: live.clone(),
             objects: self.data.objects.clone(),
+            keeps_earlier_json: self.data.keeps_earlier_json,
         };
         let table = &source.data.history.origins;
         let map = |index: OriginIndex| live.origins.get(&table.origin(index)?);
@@ -431,7 +440,9 @@ impl Site {
     /// Drops dead contributions that can no longer grow (rule 9). Writes no record.
     pub fn drop_dead(&mut self) {
         let Self {
-            data: Data { history, objects },
+            data: Data {
+                history, objects, ..
+            },
             own,
             members,
             ..
@@ -444,7 +455,9 @@ impl Site {
 
     /// Returns the keys to sweep: those whose expiry all members have confirmed (rule 11), and those without content.
     pub fn due(&self, now: Stamp) -> Vec<Vec<u8>> {
-        let Data { history, objects } = &self.data;
+        let Data {
+            history, objects, ..
+        } = &self.data;
         let sweep = Sweep::new(history, self.own, self.server_id, &self.members, &|_| false);
         let is_due = |object: &Object| {
             let by: Vec<Dot> = object.ttl_dots().collect();

@@ -6,4 +6,5 @@ mod invariants;
 mod modules;
 mod order;
 mod overruled;
+mod records;
 mod streams;

@@ -1,6 +1,7 @@
 //! The final checks: all instances have the same data, which includes every acknowledged write.
 
 use crate::dial::Dial;
+use crate::documents;
 use crate::failure::Failure;
 use crate::hub::Hub;
 use crate::instance::Instance;
@@ -151,7 +152,9 @@ impl World {
                 }
             }
         }
-        Ok(())
+        databases
+            .first()
+            .map_or(Ok(()), |first| documents::check(first, now))
     }
 
     /// The first keys that are not equal everywhere, with what each instance shows.

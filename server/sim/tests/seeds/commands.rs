@@ -26,7 +26,8 @@ const FAMILIES: &[&str] = &[
      GEOSEARCHSTORE $key $other FROMLONLAT 0 0 BYRADIUS 5000 km",
     "RPUSH $key $name; LPUSH $key $value; LPOP $key; RPOP $key; RPOP $key $count; \
      LINSERT $key BEFORE $name $name; LSET $key $index $value; LREM $key 1 $name; \
-     LTRIM $key $index $count; LMOVE $key $other LEFT RIGHT; SORT $key ALPHA STORE $other",
+     LTRIM $key $index $count; LMOVE $key $other LEFT RIGHT; \
+     LMOVEM $key $other RIGHT RIGHT COUNT 3 BULK; SORT $key ALPHA STORE $other",
     "XADD $key * $name $value; XADD $key $id $name $value; XADD $key MAXLEN $count * $name $value; \
      XDEL $key $id; XTRIM $key MAXLEN $count; XGROUP CREATE $key g 0 MKSTREAM; \
      XGROUP CREATE $key g $ MKSTREAM; XREADGROUP GROUP g $name COUNT $count STREAMS $key >; \
@@ -65,11 +66,10 @@ impl Choice {
             "$value" => format!("{:x}", random.bits()),
             "$number" => random.below(1_000).to_string(),
             "$member" => format!("$.{}", self.word("$name", random)),
-            "$object" => format!(
-                "{{\"{}\":[{}]}}",
-                self.word("$name", random),
-                random.below(9)
-            ),
+            "$object" => {
+                let name = self.word("$name", random);
+                format!(r#"{{"{name}":[{}]}}"#, self.records(random.below(9)))
+            }
             "$index" => random.below(3).to_string(),
             "$count" => random.pick(&[1, 2, 5, 80]).to_string(),
             "$offset" => (random.pick(&[0, 0, 0, 40_000]) + random.below(64)).to_string(),
@@ -78,6 +78,18 @@ impl Choice {
             word => word.to_owned(),
         }
     }
+
+    /// Returns records with one member each, whose names begin at `first`. Some lists are too long for one cell.
+    fn records(&self, first: usize) -> String {
+        let width = if first < 2 && !self.is_bulk { 600 } else { 1 };
+        let record = |number: usize| format!(r#"{{"r{number}":[0,"{number:width$}"]}}"#);
+        [first, first + 1].map(record).join(",")
+    }
+}
+
+/// Returns all keys that the commands use.
+pub(crate) fn keys() -> impl Iterator<Item = String> {
+    (0..FAMILIES.len()).flat_map(|family| [0, 1].map(|number| format!("k{family}-{number}")))
 }
 
 /// Draws the commands of one record: mostly one, sometimes a transaction.

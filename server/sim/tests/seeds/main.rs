@@ -31,6 +31,7 @@ mod confirm;
 mod control;
 mod dial;
 mod dialling;
+mod documents;
 mod electing;
 mod failure;
 mod faults;

@@ -34,8 +34,10 @@ fn agreed(world: &mut World, line: &str) -> Value {
 fn random_commands_leave_one_valid_document() {
     for seed in 0..seeds(500) {
         let mut world = World::of_any_topology(seed);
-        for _ in 0..STEPS {
+        for step in 0..STEPS {
             let at = world.disturb();
+            // Every second world begins with the form of release 0.1.0.
+            world.sites[at].data.keeps_earlier_json = seed % 2 == 1 && step < STEPS / 2;
             let commands = if world.random.u8(..12) == 0 {
                 RARE_COMMANDS
             } else {
@@ -54,15 +56,9 @@ fn random_commands_leave_one_valid_document() {
         world.now_ms += 100;
         world.converge();
         let exists = agreed(&mut world, "JSON.GET k").as_bytes().is_some();
-        // An expiry can take an object, and leave a member that a faster clock has stamped.
-        if exists && !world.story.contains("PEXPIRE") {
-            // Removing all members also removes all that conflicts have hidden in them.
-            world.run(0, "JSON.SET k $.last 0");
-            world.run(0, "JSON.SET k $.* 0");
-            let members = world
-                .run(0, "JSON.OBJLEN k")
-                .as_integer()
-                .expect("an object") as usize;
+        if exists {
+            // A save also removes all that conflicts have hidden.
+            world.run(0, "JSON.SET k $ 0");
             let mut stored = Vec::new();
             world.write(0, "count", |draft, _| {
                 let elements = draft.elements(b"k", Kind::Json);
@@ -70,7 +66,7 @@ fn random_commands_leave_one_valid_document() {
                     format!("{} {}", name.escape_ascii(), value.escape_ascii())
                 }));
             });
-            assert_eq!(stored.len(), members + 2, "{stored:#?}{}", world.story);
+            assert_eq!(stored.len(), 1, "{stored:#?}{}", world.story);
         }
     }
 }

@@ -2,9 +2,11 @@
 
 use crate::world::World;
 use std::collections::BTreeSet;
+use tandem_merge::PartEnd;
 use tandem_merge::draft::Removal;
+use tandem_merge::overruled::{Comparison, Found};
 use tandem_proto::ServerId;
-use tandem_proto::conflict::Rule;
+use tandem_proto::conflict::{Conflict, Rule};
 use tandem_proto::value::Value;
 
 const STREAM: &str = "XADD k 1-1 f a; XGROUP CREATE k g 0";
@@ -102,5 +104,124 @@ fn writes_that_lose_are_listed() {
         (EXPIRING, "EXPIRE k 10", "EXPIRE k 20", Rule::LongerExpiry),
     ] {
         check(start, earlier, later, Some(rule));
+    }
+}
+
+/// Returns the entries as `rule field loser winner`, with the beginnings of the values.
+fn entries(found: &Found) -> Vec<String> {
+    let text = |bytes: Option<&Vec<u8>>| {
+        bytes.map_or("-".into(), |it| {
+            format!("{:.16}", String::from_utf8_lossy(it))
+        })
+    };
+    let line = |one: &Conflict| {
+        let values =
+            [&one.loser, &one.winner].map(|it| text(it.value.as_ref().map(|value| &value.bytes)));
+        format!(
+            "{} {} {}",
+            one.rule.name(),
+            text(one.field.as_ref()),
+            values.join(" ")
+        )
+    };
+    found.conflicts.iter().map(line).collect()
+}
+
+/// Returns a world in which site 0 and then site 1 have written to a list of records that fills several runs.
+fn diverged(earlier: &str, later: &str) -> World {
+    let records = [r#"{"sum":0}"#; 600].join(",");
+    let mut world = World::new(0);
+    run(
+        &mut world,
+        0,
+        &format!(r#"JSON.SET k $ {{"list":[{records}],"n":0}}"#),
+    );
+    world.converge();
+    run(&mut world, 0, &earlier.replace("RECORDS", &records));
+    run(&mut world, 1, &later.replace("RECORDS", &records));
+    world
+}
+
+/// Returns the entries that a site finds in the log of the other.
+fn found_in_log(world: &World, at: usize) -> Vec<String> {
+    let mut site = world.sites[at].clone();
+    for record in &world.sites[1 - at].log {
+        site.apply(record).expect("records in order");
+    }
+    entries(&site.overruled)
+}
+
+/// Returns the entries that a site finds in the state of the other, if it compares parts of this size.
+fn found_in_state(world: &World, at: usize, part_bytes: usize) -> Vec<String> {
+    let [mine, theirs] = [at, 1 - at].map(|it| &world.sites[it].data);
+    // Site 0 wrote first, so both number their origins alike.
+    let origins = &world.sites[1].data.history.origins;
+    let objects = [mine, theirs].map(|it| it.objects.get(&b"k"[..]));
+    let guide = &world.sites[0].data.objects[&b"k"[..]];
+    let mut comparison = Comparison::default();
+    let mut found = Found::default();
+    let mut from: Option<PartEnd> = None;
+    loop {
+        let end = guide.part((from.as_ref(), None), part_bytes, origins).1;
+        let range = (from.as_ref(), end.as_ref());
+        let [own, other] = objects.map(|it| Some(it?.part(range, usize::MAX, origins).0));
+        comparison.next_part(
+            own.as_ref(),
+            &mine.history.vv,
+            other.as_ref(),
+            &theirs.history.vv,
+            origins,
+            &mut found,
+        );
+        if end.is_none() {
+            return entries(&found);
+        }
+        from = end;
+    }
+}
+
+#[test]
+fn each_site_finds_a_change_to_a_replaced_record_by_itself() {
+    for (replacement, winner) in [
+        ("JSON.SET k $ [1]", "[1]"),
+        ("JSON.SET k $.list [1]", "-"),
+        ("JSON.SET k $.list[555] {}", "-"),
+        ("JSON.ARRPOP k $.list 555", "-"),
+        ("JSON.ARRTRIM k $.list 0 9", "-"),
+        ("DEL k", "-"),
+    ] {
+        let world = diverged("JSON.NUMINCRBY k $.list[555].sum 100", replacement);
+        let expected = [format!("replaced-parent sum +100 {winner}")];
+        for at in [0, 1] {
+            assert_eq!(found_in_log(&world, at), expected, "{replacement} at {at}");
+            for part_bytes in [1, usize::MAX] {
+                let found = found_in_state(&world, at, part_bytes);
+                assert_eq!(
+                    found, expected,
+                    "{replacement} at {at}, in parts of {part_bytes}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn large_saves_are_listed_as_text_unless_they_are_equal() {
+    let save = r#"JSON.SET k $ {"a":[RECORDS]}"#;
+    let world = diverged(save, "JSON.SET k $ [RECORDS]");
+    assert_eq!(
+        found_in_log(&world, 0),
+        [r#"later-value - {"a":[{"sum":0}, [{"sum":0},{"sum"#]
+    );
+    assert_eq!(found_in_log(&diverged(save, save), 0), [""; 0]);
+}
+
+#[test]
+fn removals_from_a_document_that_are_undone_are_listed() {
+    for (write, entry) in [
+        ("JSON.SET k $.n 1", "write-over-removal n - 1"),
+        (r#"JSON.SET k $ {"n":0}"#, r#"replaced-parent n - {"n":0}"#),
+    ] {
+        assert_eq!(found_in_log(&diverged("JSON.DEL k $.n", write), 1), [entry]);
     }
 }
