@@ -169,7 +169,8 @@ impl Replaced {
             return;
         };
         let is_removed = merged.shown(ROOT).is_none();
-        if is_removed && merged.root_prefix().is_none_or(|it| it == prefix) {
+        let stays = merged.root_prefix().map_or(is_removed, |it| it == prefix);
+        if stays && !merged.has_packed_root() {
             self.emptied.push(prefix);
         } else {
             self.add_if_broken(prefix, merged);
