@@ -1,6 +1,7 @@
 //! The pending writes of a draft to one key, as an overlay on its object.
 
 use super::addition::{Addition, addition, parts_with_addition};
+use super::ascending::Ascending;
 use super::name_map::NameMap;
 use super::patches::Patches;
 use crate::cell::Cell;
@@ -14,6 +15,9 @@ use crate::position;
 use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
 use std::cell::OnceCell;
+
+/// Number of written elements of a Bloom filter from which further ones are kept compactly.
+const LOADED_MIN: usize = 256;
 
 /// Pending writes to one element.
 #[derive(Debug, Clone, Default)]
@@ -60,6 +64,8 @@ pub(crate) struct Pending<'o> {
     pub(crate) ttl: Option<Stamp>,
     /// Written elements, by type.
     pub(crate) cells: [NameMap<Touched>; Kind::ALL.len()],
+    /// Further written elements of a Bloom filter. An entry of the same name in `cells` is newer.
+    loaded: Option<Box<Ascending>>,
     /// Removed ranges of the base's list or stream, as the names of their first and last elements.
     pub(crate) cuts: Vec<(Vec<u8>, Vec<u8>)>,
     /// The type from which they were removed.
@@ -109,6 +115,7 @@ impl<'o> Pending<'o> {
             types: 0,
             ttl: None,
             cells: [const { NameMap::new() }; Kind::ALL.len()],
+            loaded: None,
             cuts: Vec::new(),
             cut_kind: None,
             patches: Patches::default(),
@@ -140,9 +147,22 @@ impl<'o> Pending<'o> {
         self.cells[kind as usize].get(element)
     }
 
+    /// Returns the written value of an element that is not in `cells`.
+    #[inline]
+    fn loaded_value(&self, kind: Kind, element: &[u8]) -> Option<&[u8]> {
+        let value = self.loaded.as_ref()?.get(element)?;
+        (kind == Kind::Bloom && self.touched(kind, element).is_none()).then_some(value)
+    }
+
+    /// Iterates over the written elements of a Bloom filter that are not in `cells`.
+    pub(super) fn loaded(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let all = self.loaded.iter().flat_map(|loaded| loaded.iter());
+        all.filter(|(name, _)| self.touched(Kind::Bloom, name).is_none())
+    }
+
     fn is_visible(&self, kind: Kind, element: &[u8], origins: &Origins) -> bool {
         let touched = self.touched(kind, element);
-        if touched.is_some_and(Touched::has_value) {
+        if touched.is_some_and(Touched::has_value) || self.loaded_value(kind, element).is_some() {
             return true;
         }
         !touched.is_some_and(|cell| cell.replaced)
@@ -197,6 +217,9 @@ impl<'o> Pending<'o> {
         element: &[u8],
         origins: &Origins,
     ) -> Option<Cow<'_, [u8]>> {
+        if let Some(value) = self.loaded_value(kind, element) {
+            return Some(value.into());
+        }
         match self.touched(kind, element) {
             Some(Touched {
                 replaced: true,
@@ -308,6 +331,9 @@ impl<'o> Pending<'o> {
             for (name, _) in self.cells[kind as usize].iter() {
                 view.set_view(name, self.read(kind, name, origins).as_deref(), origins);
             }
+            for (name, value) in self.loaded() {
+                view.set_view(name, Some(value), origins);
+            }
             Box::new(view)
         })
     }
@@ -352,6 +378,7 @@ impl<'o> Pending<'o> {
         self.types = 0;
         self.ttl = None;
         self.cells.iter_mut().for_each(NameMap::clear);
+        self.loaded = None;
         self.cuts.clear();
         self.cut_kind = None;
         self.patches.clear();
@@ -414,15 +441,33 @@ impl<'o> Pending<'o> {
         true
     }
 
+    /// Writes an element of a Bloom filter compactly, if it is one of many in ascending order. Returns whether it did.
+    fn load(&mut self, element: &[u8], value: &[u8], origins: &Origins) -> bool {
+        let cells = &self.cells[Kind::Bloom as usize];
+        if cells.len() < LOADED_MIN || cells.contains(element) {
+            return false;
+        }
+        let is_new = !self.is_visible(Kind::Bloom, element, origins);
+        if !self.loaded.get_or_insert_default().push(element, value) {
+            return false;
+        }
+        self.bytes += element.len() + value.len();
+        self.gain[Kind::Bloom as usize] += isize::from(is_new);
+        true
+    }
+
     pub(crate) fn put(&mut self, kind: Kind, element: &[u8], value: &[u8], origins: &Origins) {
-        self.change(kind, element, origins, |cell| {
-            *cell = Touched {
-                replaced: true,
-                put: Some(value.to_vec()),
-                addition: None,
-                added: cell.added,
-            };
-        });
+        let is_loaded = kind == Kind::Bloom && self.load(element, value, origins);
+        if !is_loaded {
+            self.change(kind, element, origins, |cell| {
+                *cell = Touched {
+                    replaced: true,
+                    put: Some(value.to_vec()),
+                    addition: None,
+                    added: cell.added,
+                };
+            });
+        }
         self.set_field_deadline(kind, element, NEVER, origins);
         if let Some(view) = self.view.get_mut().filter(|view| view.kind == kind) {
             view.set_view(element, Some(value), origins);
