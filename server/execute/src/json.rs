@@ -1,22 +1,30 @@
-//! JSON documents (merge-model.md, rule 22).
+//! JSON documents (merge-model.md, rule 22; documents.md).
 //!
 //! ```text
 //! path ─▶ select ─▶ nodes of a document ─┬─▶ render ─▶ reply
-//!                                        └─▶ edit ───▶ elements of the draft
+//! text ─▶ packed ────────────────────────┴─▶ edit ───▶ changes ─▶ cells of the draft
 //! ```
-//! Each value is an element of its own, so a command reads and writes only the values that it names. `layout.rs` shows
-//! how they are named.
+//! A written value stays packed, and only a child that is changed gets a cell of its own. `document.rs` in `merge`
+//! names the cells.
 
+mod arithmetic;
 mod array;
 mod cbor;
+mod changes;
 pub(crate) mod commands;
+mod container;
 mod document;
+mod earlier;
 pub(crate) mod edit;
+mod expand;
 mod failure;
+mod float;
 pub(crate) mod follower;
-mod layout;
+pub(crate) mod likeness;
 mod literal;
 mod matches;
+mod mset;
+pub(crate) mod packed;
 mod path;
 mod pattern;
 mod position;
@@ -26,6 +34,11 @@ mod read;
 pub(crate) mod render;
 pub(crate) mod replay;
 mod scalar;
+mod scan;
 mod select;
+mod sweep;
+mod syntax;
+mod taken;
+mod text;
 pub(crate) mod value;
 mod write;

@@ -2,7 +2,8 @@
 
 use crate::bloom::rdb::FilterPiece;
 use crate::env::Env;
-use crate::json::edit::Changes;
+use crate::json::edit::restore;
+use crate::json::packed::Packed;
 use crate::stream::StreamPiece;
 use tandem_merge::{Draft, Kind, NEVER, Side};
 
@@ -26,8 +27,8 @@ pub enum Piece {
     ExpiringField(Vec<u8>, Vec<u8>, i64),
     /// A part of a stream.
     Stream(StreamPiece),
-    /// A JSON document, as text and as elements.
-    Document(Vec<u8>, Box<Changes>),
+    /// A JSON document, as text and packed.
+    Document(Vec<u8>, Box<Packed>),
     /// A part of a Bloom filter.
     Filter(FilterPiece),
 }
@@ -43,7 +44,7 @@ impl Piece {
                 3 * (name.len() + size_of::<i64>()) + value.len()
             }
             Self::Stream(piece) => piece.bytes(),
-            Self::Document(_, changes) => changes.bytes(),
+            Self::Document(_, value) => value.bytes(),
             Self::Filter(piece) => piece.bytes(),
         };
         content + ELEMENT_BYTES
@@ -64,7 +65,7 @@ impl Piece {
                 draft.expire_field(key, name, env.deadline_at(*unix_ms));
             }
             Self::Stream(piece) => piece.write(key, draft),
-            Self::Document(_, changes) => changes.apply(key, draft, env),
+            Self::Document(_, value) => restore(value, key, draft, env),
             Self::Filter(piece) => piece.write(key, draft),
         }
     }

@@ -1,15 +1,22 @@
 //! Commands that change arrays.
 
 use super::failure::{Failure, Result};
-use super::matches::{Call, answer, count};
+use super::matches::{Call, answer, count, outermost};
+use super::packed::Packed;
 use super::path::Path;
 use super::render::compact;
-use super::select::from_end;
-use super::value::{Shape, Value};
+use super::select::{from_end, select};
+use super::value::Shape;
 use crate::argument::integer;
+use std::collections::BTreeSet;
 use tandem_proto::Reply;
 
 const WANTED: &str = "not an array";
+
+/// Length of a position at which its array is saved again, which gives all elements short positions.
+const POSITION_BYTES_MAX: usize = 256;
+/// The same if that save could overrule concurrent changes.
+const SHARED_POSITION_BYTES_MAX: usize = 2048;
 
 /// `JSON.ARRAPPEND key path value...`, and with an index, `JSON.ARRINSERT key path index value...`
 pub(super) fn insert(
@@ -22,21 +29,47 @@ pub(super) fn insert(
     let index = has_index.then(|| integer(args[3])).transpose()?;
     let values = args[3 + usize::from(has_index)..]
         .iter()
-        .map(|text| Value::parse(text));
+        .map(|text| Packed::parse(text));
     let values = values.collect::<Result<Vec<_>>>()?;
+    let bytes_max = if env.concurrency.is_possible() {
+        SHARED_POSITION_BYTES_MAX
+    } else {
+        POSITION_BYTES_MAX
+    };
+    let mut crowded = BTreeSet::new();
     let lengths = call.change_each(&path, Shape::Array, |edit, array| {
-        let length = edit.document.children(array.item).len();
+        let children = array.children();
+        let length = children.len();
         let index = index.map_or(Ok(length), |index| usize::try_from(from_end(index, length)));
         let index = index.ok().filter(|index| *index <= length);
-        edit.insert(
-            array,
-            index.ok_or_else(|| Failure::new("index out of bounds"))?,
-            &values,
-            env,
-        )?;
+        let index = index.ok_or_else(|| Failure::new("index out of bounds"))?;
+        let left = index.checked_sub(1).and_then(|index| children.at(index));
+        if edit.insert(array, [left, children.at(index)], &values, env)? > bytes_max {
+            crowded.insert(array.prefix().to_vec());
+        }
         Ok(length + values.len())
     })?;
+    if !crowded.is_empty() {
+        // An array that does not fit a record keeps its long positions.
+        save_again(call, &path, &crowded).ok();
+    }
     answer((&path, WANTED), lengths, reply, count)
+}
+
+/// Saves the matches of a path that have these prefixes.
+fn save_again(
+    call: &mut Call<'_, '_, '_>,
+    path: &Path<'_>,
+    prefixes: &BTreeSet<Vec<u8>>,
+) -> Result {
+    call.edit(|edit| {
+        let mut arrays = select(edit.document, path)?;
+        arrays.retain(|node| prefixes.contains(node.prefix()));
+        outermost(arrays).iter().try_for_each(|array| {
+            let json = compact(edit.document, array)?;
+            edit.replace(array, &Packed::of_canonical(&json))
+        })
+    })
 }
 
 /// Returns the index of the element that is nearest to `index`.
@@ -51,12 +84,13 @@ pub(super) fn pop(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply
         args.get(3).map_or(Ok(-1), |text| integer(text))?,
     );
     let popped = call.change_each(&path, Shape::Array, |edit, array| {
-        let children = edit.document.children(array.item);
-        let Some(item) = edit.document.at(&children, nearest(index, children.len())) else {
+        let children = array.children();
+        let Some(item) = children.at(nearest(index, children.len())) else {
             return Ok(None);
         };
-        edit.remove(&array.child(item))?;
-        compact(edit.document, item).map(Some)
+        let element = array.child(item);
+        edit.remove(&element)?;
+        compact(edit.document, &element).map(Some)
     })?;
     answer((&path, WANTED), popped, reply, |reply, text| match text {
         Some(text) => reply.bulk(&text),
@@ -68,13 +102,16 @@ pub(super) fn pop(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply
 pub(super) fn trim(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply<'_>) -> Result {
     let (path, start, stop) = (Path::parse(args[2])?, integer(args[3])?, integer(args[4])?);
     let lengths = call.change_each(&path, Shape::Array, |edit, array| {
-        let children = edit.document.children(array.item);
+        let children = array.children();
         let length = children.len();
         let start = from_end(start, length).clamp(0, length as i64) as usize;
         let end = (nearest(stop, length) + 1).clamp(start, length);
-        for index in (0..start).chain(end..length) {
-            let item = edit.document.at(&children, index);
-            item.map_or(Ok(()), |item| edit.remove(&array.child(item)))?;
+        for item in children
+            .starting_at(0)
+            .take(start)
+            .chain(children.starting_at(end))
+        {
+            edit.remove(&array.child(item))?;
         }
         Ok(end - start)
     })?;

@@ -1,8 +1,8 @@
 //! Dispatch table of the commands on JSON documents.
 
+use super::arithmetic::Arithmetic;
 use super::matches::Call;
-use super::scalar::Arithmetic;
-use super::{array, read, scalar, write};
+use super::{array, mset, read, scalar, write};
 use crate::argument::is;
 use crate::env::Env;
 use crate::refusal::Done;
@@ -27,7 +27,7 @@ pub(crate) fn run(
     );
     let result = match id {
         CommandId::JsonSet => write::set(call, args, reply),
-        CommandId::JsonMSet => write::mset(args, call.draft, env, reply),
+        CommandId::JsonMSet => mset::mset(args, call.draft, env, reply),
         CommandId::JsonMerge => write::merge(call, args, reply),
         CommandId::JsonDel | CommandId::JsonForget => write::del(call, args, reply),
         CommandId::JsonClear => write::clear(call, args, reply),

@@ -1,86 +1,118 @@
 //! Reads a stored document value by value, and limits the work of one command.
 
+use super::container::{Children, Container, Home, Item};
 use super::failure::{Failure, Result};
-use super::layout::{self, Id, Part, ROOT};
-use super::position::{self, APPENDED_MIN};
+use super::taken::starting_with;
 use super::value::{Shape, Value};
+use super::{earlier, packed};
 use crate::collection::holds;
-use smallvec::SmallVec;
-use std::cell::Cell;
-use std::ops::Range;
+use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
-use tandem_merge::{Draft, Elements, Kind, split_json};
+use tandem_merge::document::{Content, Form, Link, ROOT, TOP, below, below_packed, owners};
+use tandem_merge::{Draft, Elements, Kind};
 
 /// Steps that a command may take in any document. A step is about the time that it takes to visit one value.
 const STEPS_MIN: usize = 1_000_000;
-/// Further steps for each value of the document.
-const STEPS_PER_VALUE: usize = 8;
-
-/// A stored value.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Item<'d> {
-    pub(super) name: &'d [u8],
-    /// The place and the text.
-    pub(super) cell: &'d [u8],
-}
-
-impl<'d> Item<'d> {
-    fn new((name, cell): (&'d [u8], &'d [u8])) -> Self {
-        Self { name, cell }
-    }
-
-    pub(super) fn place(self) -> u64 {
-        split_json(self.cell).0
-    }
-
-    /// Returns the text of a scalar, and the opening bracket of anything else.
-    pub(super) fn text(self) -> &'d [u8] {
-        split_json(self.cell).1
-    }
-
-    pub(super) fn shape(self) -> Shape {
-        Shape::of(self.text())
-    }
-
-    /// Returns the name of a member, or the position of an element.
-    pub(super) fn label(self) -> &'d [u8] {
-        layout::label(self.name)
-    }
-
-    pub(super) fn id(self) -> Id {
-        Id::of(self.name)
-    }
-}
+/// Further steps for each byte of the document, and the most of those.
+const STEPS_PER_BYTE: usize = 4;
+const FURTHER_STEPS_MAX: usize = 16_000_000;
+/// Most bytes that count for one cell. A longer one is a single string.
+const COUNTED_BYTES_MAX: usize = 2048;
 
 /// A value with the way to it.
 #[derive(Debug)]
 pub(super) struct Node<'d> {
+    cells: &'d Elements<'d>,
     pub(super) item: Item<'d>,
     pub(super) parent: Option<Rc<Node<'d>>>,
+    prefix: OnceCell<Box<[u8]>>,
+    has_cells: OnceCell<bool>,
 }
 
 impl<'d> Node<'d> {
-    pub(super) fn child(self: &Rc<Self>, item: Item<'d>) -> Rc<Self> {
+    fn new(cells: &'d Elements<'d>, item: Item<'d>, parent: Option<Rc<Self>>) -> Rc<Self> {
         Rc::new(Self {
+            cells,
             item,
-            parent: Some(Rc::clone(self)),
+            parent,
+            prefix: OnceCell::new(),
+            has_cells: OnceCell::new(),
         })
     }
 
-    /// Iterates over the objects and arrays around the value, from the inside.
-    pub(super) fn ancestors(&self) -> impl Iterator<Item = Item<'d>> {
-        std::iter::successors(self.parent.as_deref(), |node| node.parent.as_deref())
-            .map(|node| node.item)
+    pub(super) fn child(self: &Rc<Self>, item: Item<'d>) -> Rc<Self> {
+        Self::new(self.cells, item, Some(Rc::clone(self)))
     }
-}
 
-/// The children of an object or array, as indexes of elements. The second range follows hidden elements.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Children([Range<usize>; 2]);
+    /// Iterates over the value and the objects and arrays around it, from the inside.
+    pub(super) fn outwards(&self) -> impl Iterator<Item = &Self> {
+        std::iter::successors(Some(self), |node| node.parent.as_deref())
+    }
 
-impl Children {
-    pub(super) fn len(&self) -> usize {
-        self.0[0].len() + self.0[1].len()
+    /// Returns a number that no other value has while the document is open.
+    pub(super) fn address(&self) -> usize {
+        self.item.content.body.as_ptr().addr()
+    }
+
+    /// Returns the name of the cell that it has, or gets when it is changed.
+    pub(super) fn cell_name(&self) -> Vec<u8> {
+        self.parent.as_ref().map_or_else(Vec::new, |parent| {
+            parent
+                .container()
+                .part()
+                .name(parent.prefix(), &self.item.label())
+        })
+    }
+
+    /// Returns the start of the names of its cells.
+    pub(super) fn prefix(&self) -> &[u8] {
+        self.prefix.get_or_init(|| {
+            let outer = self.parent.as_deref().map_or(TOP, Self::prefix);
+            match (self.item.home, self.item.content.form) {
+                (Home::Packed(_), _) => below_packed(outer, self.item.index()).into(),
+                (Home::Cell(slot), Form::Saved(generation)) => {
+                    let mut prefix = below(outer, slot);
+                    prefix.extend_from_slice(&generation.0);
+                    prefix.into()
+                }
+                (Home::Cell(_), _) => earlier::prefix(&self.cell_name()).into(),
+            }
+        })
+    }
+
+    /// Whether it may have cells. If not, its body is its JSON.
+    pub(super) fn has_cells(&self) -> bool {
+        let Content { form, body, .. } = self.item.content;
+        let find = || {
+            if form == Form::Earlier || packed::counts(body).is_some() {
+                return true;
+            }
+            match &self.parent {
+                Some(parent) => {
+                    parent.has_cells() && starting_with(self.cells, self.prefix()).next().is_some()
+                }
+                None => self.cells.len() > 1 || self.cells.value(ROOT).is_none(),
+            }
+        };
+        self.item.is_container() && *self.has_cells.get_or_init(find)
+    }
+
+    pub(super) fn container(&self) -> Container<'_, 'd> {
+        let has_cells = self.has_cells();
+        Container {
+            cells: self.cells,
+            item: self.item,
+            prefix: if has_cells { self.prefix() } else { TOP },
+            has_cells,
+        }
+    }
+
+    pub(super) fn children(&self) -> Children<'_, 'd> {
+        self.container().children()
+    }
+
+    pub(super) fn member(self: &Rc<Self>, name: &[u8]) -> Option<Rc<Self>> {
+        Some(self.child(self.container().member(name)?))
     }
 }
 
@@ -88,18 +120,17 @@ impl Children {
 #[derive(Debug)]
 pub(super) struct Document<'a> {
     pub(super) cells: Elements<'a>,
-    steps_left: Cell<usize>,
+    steps: Cell<usize>,
+    /// It depends on all cells, so only a command that has exceeded [`STEPS_MIN`] computes it.
+    steps_max: OnceCell<usize>,
 }
 
 impl<'a> Document<'a> {
     /// Returns the document of a key, if it exists. Fails if it has another type.
     pub(super) fn open(draft: &'a Draft<'_>, key: &[u8]) -> Result<Option<Self>> {
-        Ok(holds(draft, key, Kind::Json)?.then(|| {
-            let document = Self::unlimited(draft, key);
-            document
-                .steps_left
-                .set(STEPS_MIN + STEPS_PER_VALUE * document.cells.len());
-            document
+        Ok(holds(draft, key, Kind::Json)?.then(|| Self {
+            steps_max: OnceCell::new(),
+            ..Self::unlimited(draft, key)
         }))
     }
 
@@ -107,159 +138,99 @@ impl<'a> Document<'a> {
     pub(super) fn unlimited(draft: &'a Draft<'_>, key: &[u8]) -> Self {
         Self {
             cells: draft.by_name(key, Kind::Json),
-            steps_left: Cell::new(usize::MAX),
+            steps: Cell::new(0),
+            steps_max: OnceCell::from(usize::MAX),
         }
     }
 
     /// Counts steps, and fails if there were too many.
     pub(super) fn spend(&self, steps: usize) -> Result {
-        let left = self.steps_left.get().checked_sub(steps);
-        let text = "the path visits too many values; name them more exactly, or use fewer recursive descents \
-                    or simpler patterns";
-        self.steps_left.set(left.ok_or_else(|| Failure::new(text))?);
+        let steps = self.steps.get().saturating_add(steps);
+        self.steps.set(steps);
+        if steps > STEPS_MIN && steps > *self.steps_max.get_or_init(|| self.allowed_steps()) {
+            let text = "the path visits too many values; name them more exactly, or use fewer recursive descents \
+                        or simpler patterns";
+            return Err(Failure::new(text));
+        }
         Ok(())
     }
 
+    fn allowed_steps(&self) -> usize {
+        let mut bytes = 0;
+        self.cells.visit_range(0..self.cells.len(), |_, value| {
+            bytes += value.len().min(COUNTED_BYTES_MAX);
+        });
+        STEPS_MIN + (STEPS_PER_BYTE * bytes).min(FURTHER_STEPS_MAX)
+    }
+
     pub(super) fn root(&self) -> Rc<Node<'_>> {
-        // Every write repeats the root, but an expiry can hide it if it came from a slower clock.
-        let cell = self.cells.value(ROOT).unwrap_or(b"\0{");
-        Rc::new(Node {
-            item: Item { name: ROOT, cell },
-            parent: None,
-        })
+        let content = match self.cells.value(ROOT) {
+            Some(cell) => Content::decode(cell),
+            None => self.remnant(),
+        };
+        Node::new(
+            &self.cells,
+            Item {
+                home: Home::Cell(ROOT),
+                content,
+            },
+            None,
+        )
     }
 
-    /// Returns the value with this name.
-    pub(super) fn find(&self, name: &[u8]) -> Option<Item<'_>> {
-        self.cells.at(self.cells.rank(name)?).map(Item::new)
-    }
-
-    pub(super) fn member(&self, object: Item<'_>, name: &[u8]) -> Option<Item<'_>> {
-        (object.shape() == Shape::Object)
-            .then(|| self.find(&object.id().child(Part::Members, name)))?
-    }
-
-    fn between(&self, id: Id, first: Part, end: Part) -> Range<usize> {
-        self.cells.count_before(&id.start(first))..self.cells.count_before(&id.start(end))
-    }
-
-    /// Iterates over all that is stored directly under a name, whether it is visible or not.
-    pub(super) fn stored_under(&self, name: &[u8]) -> impl Iterator<Item = &[u8]> + use<'_> {
-        let range = self.between(Id::of(name), Part::WrittenLength, Part::End);
-        self.cells.range(range).map(|(name, _)| name)
-    }
-
-    /// Returns the children of a value. Those of an object are in the order of their names.
-    pub(super) fn children(&self, item: Item<'_>) -> Children {
-        match item.shape() {
-            Shape::Object => Children([self.between(item.id(), Part::Members, Part::End), 0..0]),
-            Shape::Array => self.elements(item.id()),
-            _ => Children::default(),
+    /// Returns an empty root for the changes that have survived the concurrent removal or expiry of their key.
+    fn remnant(&self) -> Content<'static> {
+        let owner = self.cells.at(0).and_then(|(name, _)| owners(name).next());
+        let Some(Link::Cell([], generation)) = owner.map(|owner| owner.link) else {
+            return Content::decode(b"\0{");
+        };
+        Content {
+            place: 0,
+            form: Form::Saved(generation),
+            body: if generation.is_array() { b"[]" } else { b"{}" },
         }
     }
 
-    fn elements(&self, id: Id) -> Children {
-        let all = self.between(id, Part::Elements, Part::LastPlace);
-        let Some(length) = self.cells.value(&id.start(Part::WrittenLength)) else {
-            return Children([all, 0..0]);
-        };
-        let hidden = hidden_numbers(length);
-        let index = |number| {
-            self.cells
-                .count_before(&id.child(Part::Elements, &position::written(number)))
-        };
-        let end = index(hidden.start);
-        let resumed = if end == all.end {
-            end
-        } else {
-            index(hidden.end)
-        };
-        Children([all.start..end, resumed..all.end])
-    }
-
-    /// Returns the child at an index.
-    pub(super) fn at(&self, children: &Children, index: usize) -> Option<Item<'_>> {
-        let [first, second] = children.0.clone();
-        self.cells
-            .at(first.chain(second).nth(index)?)
-            .map(Item::new)
-    }
-
-    /// Returns the index of the child with this name.
-    pub(super) fn index_of(&self, children: &Children, name: &[u8]) -> Option<usize> {
-        let ([first, second], at) = (&children.0, self.cells.rank(name)?);
-        let later = || {
-            second
-                .contains(&at)
-                .then(|| first.len() + at - second.start)
-        };
-        first.contains(&at).then(|| at - first.start).or_else(later)
-    }
-
-    /// Returns the children of a value in the order of the document, and counts them as visited.
-    pub(super) fn in_order(&self, item: Item<'_>) -> Result<SmallVec<[Item<'_>; 8]>> {
-        let (mut items, shape) = (SmallVec::<[Item<'_>; 8]>::new(), item.shape());
-        if !matches!(shape, Shape::Object | Shape::Array) {
-            return Ok(items);
+    /// Calls `each` with the children of a value in the order of the document, and counts them as visited.
+    pub(super) fn visit<'d>(
+        &self,
+        node: &Rc<Node<'d>>,
+        mut each: impl FnMut(Rc<Node<'d>>) -> Result,
+    ) -> Result {
+        if !node.item.is_container() {
+            return Ok(());
         }
-        // One search and a scan are faster than the searches for both ends.
-        let id = item.id();
-        let (first, wanted) = if shape == Shape::Object {
-            (Part::Members, Part::Members)
-        } else {
-            (Part::WrittenLength, Part::Elements)
-        };
-        let (first, wanted) = (id.start(first), id.start(wanted));
-        let mut hidden = 0..0;
-        for child in self
-            .cells
-            .range(self.cells.count_before(&first)..usize::MAX)
-            .map(Item::new)
-        {
-            if child.name.starts_with(&wanted) {
-                if shape == Shape::Object || !hidden.contains(&position::number(child.label())) {
-                    items.push(child);
-                }
-            } else if child.name == first {
-                hidden = hidden_numbers(child.cell);
-            } else {
-                break;
-            }
-        }
-        if shape == Shape::Object {
-            items.sort_by_key(|member| member.place());
-        }
-        self.spend(items.len()).map(|()| items)
+        let children = node.children();
+        self.spend(children.len())?;
+        children
+            .starting_at(0)
+            .try_for_each(|item| each(node.child(item)))
     }
 
     /// Returns the text of a scalar, and counts the work of reading a long one.
     pub(super) fn read<'d>(&self, item: Item<'d>) -> Result<&'d [u8]> {
-        self.spend(item.cell.len() / 1024).map(|()| item.text())
+        self.spend(item.text().len() / 1024).map(|()| item.text())
     }
 
     /// Returns a value with all that it contains.
-    pub(super) fn value(&self, item: Item<'_>) -> Result<Value> {
-        let children = self.in_order(item)?.into_iter();
-        let member = |child: Item<'_>| {
-            Ok((
-                String::from_utf8_lossy(child.label()).into_owned(),
-                self.value(child)?,
-            ))
+    pub(super) fn value(&self, node: &Rc<Node<'_>>) -> Result<Value> {
+        let mut value = match node.item.shape() {
+            Shape::Array => Value::Array(Vec::new()),
+            Shape::Object => Value::Object(Box::default()),
+            _ => return self.read(node.item).map(Value::scalar),
         };
-        Ok(match item.shape() {
-            Shape::Array => Value::Array(
-                children
-                    .map(|child| self.value(child))
-                    .collect::<Result<_>>()?,
-            ),
-            Shape::Object => Value::Object(Box::new(children.map(member).collect::<Result<_>>()?)),
-            _ => Value::scalar(self.read(item)?),
-        })
+        self.visit(node, |child| {
+            let inner = self.value(&child)?;
+            if let Value::Object(members) = &mut value {
+                members.insert(
+                    String::from_utf8_lossy(&child.item.label()).into_owned(),
+                    inner,
+                );
+            } else if let Value::Array(values) = &mut value {
+                values.push(inner);
+            }
+            Ok(())
+        })?;
+        Ok(value)
     }
-}
-
-/// Returns the numbers of the positions that lie beyond the length with which an array was written. Elements there are
-/// the end of a longer array that was written concurrently, and has lost.
-fn hidden_numbers(written_length: &[u8]) -> Range<i64> {
-    split_json(written_length).0.min(APPENDED_MIN as u64) as i64..APPENDED_MIN
 }

@@ -1,315 +1,352 @@
-//! Plans the changes of one command to a document, so that a command that fails has changed nothing.
+//! Turns the changes of one command to values into changes to cells (documents.md).
 
-use super::document::{Document, Item, Node};
+use super::changes::{Change, Changes, Increment};
+use super::container::{Home, Item};
+use super::document::{Document, Node};
 use super::failure::{Failure, Result};
-use super::layout::{self, ADDED_PLACE_MIN, Id, Part, ROOT};
-use super::position;
-use super::value::{CELLS_MAX, DEPTH_MAX, Value, too_many_values};
+use super::packed::{self, Packed};
+use super::sweep::{self, Taking};
+use super::text::DEPTH_MAX;
+use super::value::Shape;
+use super::{earlier, position};
 use crate::env::Env;
-use crate::refusal::Refusal;
-use std::collections::{BTreeMap, BTreeSet};
-use tandem_merge::record::{RECORD_BYTES_MAX, TooLarge};
-use tandem_merge::{Draft, Kind, Number, json_number, split_json};
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use tandem_merge::document::{Content, Form, Generation, Part, ROOT, TOP, below};
+use tandem_merge::{Draft, Elements, Kind, Number};
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Bytes that a record needs for an element besides its name and value.
-const ELEMENT_BYTES: usize = 4;
+/// Least place of a member that is added to an object.
+const ADDED_PLACE_MIN: u64 = 1 << 21;
+/// Size of the changes up to which removals of packed children are [announced](Change::Announce).
+const ANNOUNCED_BYTES_MAX: usize = 4 << 10;
 
-#[derive(Debug, Clone, PartialEq)]
-enum Change {
-    Put(Vec<u8>),
-    Remove,
-    /// An increment, and the value that it should lead to.
-    Add(Number, Vec<u8>),
+/// Returns the place after which members are added to an object.
+pub(super) fn last_place(cells: &Elements<'_>, object: &Node<'_>) -> u64 {
+    let written = packed::counts(object.item.content.body).map_or(0, |counts| counts.0 as u64);
+    let added = cells.value(&Part::LastPlace.name(object.prefix(), &[]));
+    added.map_or(written.max(ADDED_PLACE_MIN - 1), |cell| {
+        Content::decode(cell).place
+    })
 }
 
-/// Changes to the elements of a key.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct Changes {
-    /// Whether they replace the whole document.
-    replaces: bool,
-    /// The objects and arrays around the changed values. They are written again, so that a change survives their
-    /// concurrent removal, as that of a field survives the removal of its hash.
-    around: BTreeMap<Vec<u8>, Vec<u8>>,
-    list: Vec<(Vec<u8>, Change)>,
-    /// The names that were written, if a later change may remove the value that they are in.
-    written: Option<BTreeSet<Vec<u8>>>,
-    /// Change in the number of elements.
-    gain: isize,
-    bytes: usize,
+/// The cell that a value is written to.
+struct Target<'t> {
+    /// Prefix of the container.
+    outer: &'t [u8],
+    name: Vec<u8>,
+    place: u64,
+    /// Whether there was no value before.
+    is_new: bool,
 }
 
-impl Changes {
-    /// Returns the changes that make a value the whole document.
-    pub(crate) fn whole(value: &Value) -> Result<Self> {
-        let mut changes = Self {
-            replaces: true,
-            ..Self::default()
+impl Target<'_> {
+    fn root(is_new: bool) -> Self {
+        Self {
+            outer: TOP,
+            name: ROOT.to_vec(),
+            place: 0,
+            is_new,
+        }
+    }
+
+    fn write_packed(self, value: &Packed, draft: &Draft<'_>, changes: &mut Changes) -> Result {
+        let mut content = Content {
+            place: self.place,
+            form: Form::Plain,
+            body: &value.body,
         };
-        changes.write(None, ROOT.to_vec(), (0, value), 0)?;
-        changes.check_count(0)
-    }
-
-    /// Returns their approximate size in a record.
-    pub(crate) fn bytes(&self) -> usize {
-        self.bytes
-    }
-
-    pub(super) fn is_empty(&self) -> bool {
-        self.list.is_empty()
-    }
-
-    fn check_count(self, stored: usize) -> Result<Self> {
-        if self.gain > 0 && stored.saturating_add_signed(self.gain) > CELLS_MAX {
-            return Err(Failure::new(too_many_values()));
+        if is_container(value) {
+            // Masters that create the same empty value can both fill it.
+            let is_shared = self.is_new && matches!(content.body, b"{}" | b"[]");
+            let hash = if is_shared {
+                0
+            } else {
+                digest(value, draft.change_hash())
+            };
+            let generation = Generation::new(hash, Shape::of(content.body) == Shape::Array);
+            let slot = self.name.get(self.outer.len()..).unwrap_or_default();
+            let mut prefix = below(self.outer, slot);
+            prefix.extend_from_slice(&generation.0);
+            changes.push_runs(&prefix, value)?;
+            content.form = Form::Saved(generation);
         }
-        Ok(self)
+        changes.push(self.name, Change::Put(content.encode()))
     }
 
-    fn push(&mut self, name: Vec<u8>, change: Change) -> Result {
-        let (gain, value_bytes) = match &change {
-            Change::Put(value) => (1, value.len()),
-            Change::Remove => (-1, 0),
-            Change::Add(_, value) => (0, value.len()),
-        };
-        if let (Some(written), Change::Put(_)) = (&mut self.written, &change) {
-            written.insert(name.clone());
-        }
-        self.gain += gain;
-        self.bytes += name.len() + value_bytes + ELEMENT_BYTES;
-        self.list.push((name, change));
-        if self.bytes > RECORD_BYTES_MAX {
-            return Err(Refusal::TooLarge(TooLarge { bytes: self.bytes }).into());
-        }
-        Ok(())
-    }
-
-    /// Removes all that is stored under a name, including what concurrent writes of another type have left.
-    fn remove_under(&mut self, document: &Document<'_>, name: &[u8]) -> Result {
-        let mut names: Vec<_> = document.stored_under(name).map(<[u8]>::to_vec).collect();
-        if let Some(written) = &mut self.written {
-            let [first, end] =
-                [Part::WrittenLength, Part::End].map(|part| Id::of(name).start(part).to_vec());
-            names.extend(written.extract_if(first..end, |_| true));
-            names.sort_unstable();
-            names.dedup();
-        }
-        names.into_iter().try_for_each(|child| {
-            self.remove_under(document, &child)?;
-            self.push(child, Change::Remove)
-        })
-    }
-
-    /// Writes a value with its place. `depth` is the number of objects and arrays around it.
-    fn write(
-        &mut self,
-        old: Option<&Document<'_>>,
-        name: Vec<u8>,
-        (place, value): (u64, &Value),
-        depth: usize,
+    fn write_earlier(
+        self,
+        value: &Packed,
+        stored: Option<&Elements<'_>>,
+        changes: &mut Changes,
     ) -> Result {
-        old.map_or(Ok(()), |document| self.remove_under(document, &name))?;
-        if !matches!(value, Value::Scalar(_)) && depth >= DEPTH_MAX {
-            return Err(Failure::new(format_args!(
-                "recursion limit exceeded: a document can have at most {DEPTH_MAX} levels"
-            )));
-        }
-        let id = || Id::of(&name);
-        let children: Vec<_> = match value {
-            Value::Scalar(_) => Vec::new(),
-            Value::Array(values) => {
-                let (id, length) = (id(), layout::cell(values.len() as u64, &[]));
-                self.push(id.start(Part::WrittenLength).to_vec(), Change::Put(length))?;
-                let element = |(index, value)| {
-                    (
-                        id.child(Part::Elements, &position::written(index)),
-                        (0, value),
-                    )
-                };
-                (0..).zip(values).map(element).collect()
-            }
-            Value::Object(members) => {
-                let id = id();
-                let names = members
-                    .keys()
-                    .map(|member| id.child(Part::Members, member.as_bytes()));
-                names.zip((0..).zip(members.values())).collect()
-            }
-        };
-        for (name, child) in children {
-            // What is under a stored child is gone by now. But an expiry can leave members without their object.
-            let is_container = !matches!(child.1, Value::Scalar(_));
-            let old = old.filter(|document| is_container && document.find(&name).is_none());
-            self.write(old, name, child, depth + 1)?;
-        }
-        self.push(name, Change::Put(layout::cell(place, value.head())))
-    }
-
-    /// Writes the changes to a key that is a document or does not exist.
-    pub(crate) fn apply(&self, key: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) {
-        let deadline = self.replaces.then(|| draft.deadline(key)).flatten();
-        if self.replaces {
-            draft.delete(key);
-        }
-        for (name, value) in &self.around {
-            draft.put(key, Kind::Json, name, value);
-        }
-        for (name, change) in &self.list {
-            match change {
-                Change::Put(value) => _ = draft.put(key, Kind::Json, name, value),
-                Change::Remove => _ = draft.remove(key, Kind::Json, name),
-                Change::Add(delta, expected) => {
-                    let is_added = draft.add(key, Kind::Json, name, *delta).is_ok();
-                    let shown = draft.element(key, Kind::Json, name).unwrap_or_default();
-                    // A counter adds floats as decimals. With one master, the last digit matters more than merging.
-                    let is_near = !env.concurrency.allows_exact_floats()
-                        && split_json(&shown).0 == split_json(expected).0;
-                    if !is_added || !(is_near || *shown == **expected) {
-                        draft.put(key, Kind::Json, name, expected);
-                    }
-                }
-            }
-        }
-        if let Some(deadline) = deadline {
-            draft.expire(key, deadline);
-        }
+        let json = value.to_text();
+        earlier::check_size(&json)?;
+        earlier::write(changes, stored, self.name, self.place, &json)
     }
 }
 
-/// The changes to a document that are being planned.
+fn is_container(value: &Packed) -> bool {
+    matches!(Shape::of(&value.body), Shape::Object | Shape::Array)
+}
+
+/// Hashes the content, so that two values differ in their generation even if a clock repeats a reading.
+fn digest(value: &Packed, seed: u64) -> u64 {
+    let mut hash = xxh3_64_with_seed(&value.body, seed);
+    for (_, run) in &value.runs {
+        hash = xxh3_64_with_seed(run, hash);
+    }
+    value
+        .nested
+        .iter()
+        .fold(hash, |hash, (_, inner)| digest(inner, hash))
+}
+
+/// Returns the changes that make a value the whole document.
+pub(super) fn whole(value: &Packed, draft: &Draft<'_>, key: &[u8]) -> Result<Changes> {
+    let mut changes = Changes::replacing();
+    let target = Target::root(draft.kind(key).is_none());
+    if is_container(value) && !draft.packs_json() {
+        target.write_earlier(value, None, &mut changes)?;
+    } else {
+        target.write_packed(value, draft, &mut changes)?;
+    }
+    Ok(changes)
+}
+
+/// Makes a value the whole document. One that is too large fills the draft until its record is refused.
+pub(crate) fn restore(value: &Packed, key: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) {
+    let mut changes = Changes::oversized();
+    if is_container(value) && !draft.packs_json() {
+        earlier::write(&mut changes, None, ROOT.to_vec(), 0, &value.to_text()).ok();
+    } else {
+        Target::root(draft.kind(key).is_none())
+            .write_packed(value, draft, &mut changes)
+            .ok();
+    }
+    changes.apply(key, draft, env);
+}
+
+/// The changes to a document that are being planned. Changes to inner values must come before those to outer ones.
 pub(super) struct Edit<'d, 'o> {
     pub(super) document: &'d Document<'d>,
-    /// The draft and the key of the document.
-    source: (&'d Draft<'o>, &'d [u8]),
+    draft: &'d Draft<'o>,
+    key: &'d [u8],
     changes: Changes,
-    /// The place of the member that was added last, by the name of its object.
-    last_places: BTreeMap<&'d [u8], u64>,
+    /// By the prefix of the container.
+    takings: BTreeMap<Vec<u8>, Taking>,
+    /// The place of the member that was added last, by the address of its object.
+    last_places: BTreeMap<usize, u64>,
 }
 
 impl<'d, 'o> Edit<'d, 'o> {
     pub(super) fn new(document: &'d Document<'d>, draft: &'d Draft<'o>, key: &'d [u8]) -> Self {
         Self {
             document,
-            source: (draft, key),
+            draft,
+            key,
             changes: Changes::default(),
+            takings: BTreeMap::new(),
             last_places: BTreeMap::new(),
         }
     }
 
-    /// Prepares for changes to values that are inside each other. The inner ones must come first.
-    pub(super) fn expect_nesting(&mut self) {
-        self.changes.written = Some(BTreeSet::new());
+    pub(super) fn finish(mut self) -> Result<Changes> {
+        let cells = &self.document.cells;
+        if self.changes.replaces() || (self.changes.is_empty() && self.takings.is_empty()) {
+            return Ok(self.changes);
+        }
+        for (prefix, taking) in self.takings {
+            taking.plan(cells, &prefix, &mut self.changes)?;
+        }
+        sweep::remove_hidden(self.document, self.draft, self.key, &mut self.changes)?;
+        Ok(self.changes)
     }
 
-    pub(super) fn finish(self) -> Result<Changes> {
-        let stored = if self.changes.replaces {
-            0
-        } else {
-            self.document.cells.len()
-        };
-        self.changes.check_count(stored)
-    }
-
-    fn keep<'i>(&mut self, containers: impl Iterator<Item = Item<'i>>) {
-        for item in containers {
-            if self
-                .changes
-                .around
-                .insert(item.name.to_vec(), item.cell.to_vec())
-                .is_some()
-            {
+    /// Writes the cells of release 0.1.0 around a change again, as that release expects.
+    fn keep(&mut self, container: &Node<'_>) -> Result {
+        for node in container.outwards().filter(|node| is_earlier(node)) {
+            let name = node.cell_name();
+            if self.changes.contains(&name) {
                 break;
             }
+            self.changes
+                .push(name, Change::Put(node.item.content.encode()))?;
         }
+        Ok(())
     }
 
-    pub(super) fn replace(&mut self, node: &Node<'_>, value: &Value) -> Result {
-        if node.parent.is_none() {
-            self.changes = Changes::whole(value)?;
+    fn remove_all(&mut self, start: &[u8]) -> Result {
+        while let Some((prefix, _)) = self.takings.range(start.to_vec()..).next()
+            && prefix.starts_with(start)
+        {
+            let prefix = prefix.clone();
+            self.takings.remove(&prefix);
+        }
+        self.changes.remove_all(&self.document.cells, start)
+    }
+
+    /// Removes all that is inside the value of a cell, and inside those that have lost against it.
+    fn empty_cell(&mut self, parent: &Node<'_>, name: &[u8]) -> Result {
+        if is_earlier(parent) {
+            earlier::remove_under(&mut self.changes, &self.document.cells, name)?;
+        }
+        self.remove_all(&below(parent.prefix(), &name[parent.prefix().len()..]))
+    }
+
+    /// Marks a child as taken if it is packed, and removes all that is inside it.
+    fn take(&mut self, parent: &Node<'_>, node: &Node<'_>) -> Result {
+        if matches!(node.item.home, Home::Cell(_)) {
             return Ok(());
         }
-        self.keep(node.ancestors());
-        self.changes.gain -= 1;
-        let (name, place) = (node.item.name.to_vec(), node.item.place());
-        self.changes.write(
-            Some(self.document),
-            name,
-            (place, value),
-            node.ancestors().count(),
-        )
+        let taking = self
+            .takings
+            .entry(parent.prefix().to_vec())
+            .or_insert_with(|| Taking {
+                runs: packed::counts(parent.item.content.body).map(|_| parent.item.shape()),
+                indexes: Vec::new(),
+            });
+        taking.indexes.push(node.item.index());
+        if node.item.is_container() {
+            self.remove_all(node.prefix())?;
+        }
+        Ok(())
+    }
+
+    fn write(&mut self, parent: &Node<'_>, target: Target<'_>, value: &Packed) -> Result {
+        if parent.outwards().count() + value.depth > DEPTH_MAX {
+            return Err(Failure::new(format_args!(
+                "recursion limit exceeded: a document can have at most {DEPTH_MAX} levels"
+            )));
+        }
+        self.keep(parent)?;
+        self.empty_cell(parent, &target.name)?;
+        if is_container(value) && is_earlier(parent) && !self.draft.packs_json() {
+            return target.write_earlier(value, Some(&self.document.cells), &mut self.changes);
+        }
+        target.write_packed(value, self.draft, &mut self.changes)
+    }
+
+    pub(super) fn replace(&mut self, node: &Node<'_>, value: &Packed) -> Result {
+        let Some(parent) = &node.parent else {
+            self.changes = whole(value, self.draft, self.key)?;
+            return Ok(());
+        };
+        self.take(parent, node)?;
+        let target = Target {
+            outer: parent.prefix(),
+            name: node.cell_name(),
+            place: node.item.content.place,
+            is_new: false,
+        };
+        self.write(parent, target, value)
     }
 
     /// Removes any value but the root.
     pub(super) fn remove(&mut self, node: &Node<'_>) -> Result {
-        self.keep(node.ancestors());
-        self.changes.push(node.item.name.to_vec(), Change::Remove)?;
-        self.changes.remove_under(self.document, node.item.name)
-    }
-
-    /// Adds to a number, whose value is `sum` afterwards.
-    pub(super) fn increment(&mut self, node: &Node<'_>, delta: Number, sum: Number) -> Result {
-        self.keep(node.ancestors());
-        let expected = json_number(node.item.cell, sum);
-        self.changes
-            .push(node.item.name.to_vec(), Change::Add(delta, expected))
-    }
-
-    fn add_child(&mut self, parent: &Node<'_>, name: Vec<u8>, child: (u64, &Value)) -> Result {
-        self.keep([parent.item].into_iter().chain(parent.ancestors()));
-        self.changes.write(
-            Some(self.document),
-            name,
-            child,
-            parent.ancestors().count() + 1,
-        )
-    }
-
-    /// Adds a member after all others of an object, which must not have it.
-    pub(super) fn add_member(&mut self, object: &Node<'d>, member: &str, value: &Value) -> Result {
-        let ((draft, key), id) = (self.source, object.item.id());
-        let name = id.start(Part::LastPlace);
-        let place = self.last_places.entry(object.item.name).or_insert_with(|| {
-            let stored = self.document.cells.value(&name);
-            self.changes.gain += isize::from(stored.is_none());
-            // Another master may have added more members than the one whose write has won.
-            let all = draft.stored_values(key, Kind::Json, &name).chain(stored);
-            all.map(|cell| split_json(cell).0)
-                .fold(ADDED_PLACE_MIN - 1, u64::max)
-        });
-        *place = place.saturating_add(1);
-        let place = *place;
-        self.changes.gain -= 1;
-        self.changes
-            .push(name.to_vec(), Change::Put(layout::cell(place, &[])))?;
-        self.add_child(
-            object,
-            id.child(Part::Members, member.as_bytes()),
-            (place, value),
-        )
-    }
-
-    /// Inserts values before the element at `index` of an array, or at its end.
-    pub(super) fn insert(
-        &mut self,
-        array: &Node<'_>,
-        index: usize,
-        values: &[Value],
-        env: &Env<'_>,
-    ) -> Result {
-        let (document, children) = (self.document, self.document.children(array.item));
-        let label = |index| document.at(&children, index).map(Item::label);
-        let mut left = index.checked_sub(1).and_then(label).map(<[u8]>::to_vec);
-        let writer = env.distinct_writer(self.source.0);
-        for value in values {
-            let too_deep = "too many elements were inserted between each other at this point of the array; \
-                            write the array again with JSON.SET";
-            let position = position::between(left.as_deref(), label(index), writer, env.now);
-            let position = left.insert(position.ok_or_else(|| Failure::new(too_deep))?);
-            self.add_child(
-                array,
-                array.item.id().child(Part::Elements, position),
-                (0, value),
-            )?;
+        let Some(parent) = &node.parent else {
+            return Ok(());
+        };
+        self.keep(parent)?;
+        self.take(parent, node)?;
+        let name = node.cell_name();
+        if matches!(node.item.home, Home::Cell(_)) || self.changes.contains(&name) {
+            self.empty_cell(parent, &name)?;
+            self.changes.push(name, Change::Remove)?;
+        } else if self.draft.concurrency().is_possible()
+            && self.changes.bytes() < ANNOUNCED_BYTES_MAX
+        {
+            self.changes.push(name, Change::Announce)?;
         }
         Ok(())
     }
+
+    /// Adds to a number, whose value is `sum` afterwards.
+    pub(super) fn increment(&mut self, node: &Node<'_>, delta: Number, sum: &[u8]) -> Result {
+        if let Some(parent) = &node.parent {
+            self.keep(parent)?;
+            self.take(parent, node)?;
+        }
+        let old = node.item.content;
+        let unpacked = Content {
+            form: Form::Unpacked,
+            ..old
+        };
+        let expected = Content {
+            form: Form::Plain,
+            body: sum,
+            ..old
+        };
+        let increment = Increment {
+            unpacked: matches!(node.item.home, Home::Packed(_)).then(|| unpacked.encode()),
+            delta,
+            expected: expected.encode(),
+        };
+        self.changes
+            .push(node.cell_name(), Change::Add(increment.into()))
+    }
+
+    /// Adds a member after all others of an object, which must not have it.
+    pub(super) fn add_member(&mut self, object: &Node<'_>, member: &str, value: &Packed) -> Result {
+        let outer = object.prefix();
+        let name = Part::LastPlace.name(outer, &[]);
+        let last = self.last_places.entry(object.address()).or_insert_with(|| {
+            // Another master may have added more members than the one whose write has won.
+            let all = self.draft.stored_values(self.key, Kind::Json, &name);
+            all.map(|cell| Content::decode(cell).place)
+                .fold(last_place(&self.document.cells, object), u64::max)
+        });
+        *last = last.saturating_add(1);
+        let place = *last;
+        let counter = Content {
+            place,
+            form: Form::Plain,
+            body: &[],
+        };
+        self.changes.push(name, Change::Put(counter.encode()))?;
+        let name = Part::Members.name(outer, member.as_bytes());
+        self.write(
+            object,
+            Target {
+                outer,
+                name,
+                place,
+                is_new: true,
+            },
+            value,
+        )
+    }
+
+    /// Inserts values between two neighbours, where `None` is an end of the array. Returns the length of the last
+    /// position, in bytes.
+    pub(super) fn insert(
+        &mut self,
+        array: &Node<'_>,
+        neighbours: [Option<Item<'_>>; 2],
+        values: &[Packed],
+        env: &Env<'_>,
+    ) -> Result<usize> {
+        let [mut left, right] = neighbours.map(|item| item.map(Item::label).unwrap_or_default());
+        let writer = env.distinct_writer(self.draft);
+        let outer = array.prefix();
+        for value in values {
+            left = Cow::Owned(position::between(&left, &right, writer, env.now));
+            let name = Part::Elements.name(outer, &left);
+            self.write(
+                array,
+                Target {
+                    outer,
+                    name,
+                    place: 0,
+                    is_new: true,
+                },
+                value,
+            )?;
+        }
+        Ok(left.len())
+    }
+}
+
+fn is_earlier(node: &Node<'_>) -> bool {
+    node.item.content.form == Form::Earlier
 }

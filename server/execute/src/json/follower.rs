@@ -1,14 +1,18 @@
-//! Describes the change of a document to a Redis follower. A record writes all objects and arrays around a changed
-//! value, so the names in it lead from the root to each change.
+//! Describes the change of a document to a Redis follower. The names in a record lead from the root to each change.
 
-use super::document::{Document, Item};
-use super::layout::{self, ADDED_PLACE_MIN, Part};
+use super::document::{Document, Node};
+use super::edit::last_place;
+use super::position;
 use super::render::exported;
+use super::taken::Taken;
 use super::value::Shape;
 use crate::redis::buffer::{Commands, word};
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ops::Bound;
-use tandem_merge::{Draft, split_json};
+use std::rc::Rc;
+use tandem_merge::Draft;
+use tandem_merge::document::{BLOCK_CHILDREN, Link, Owner, Part, is_in_bitmap, split_number};
 
 /// Appends the commands for the elements with these names.
 pub(crate) fn describe(
@@ -18,10 +22,8 @@ pub(crate) fn describe(
     names: &BTreeSet<&[u8]>,
     out: &mut Commands,
 ) {
-    let (before, after) = (
-        &Document::unlimited(before, key),
-        &Document::unlimited(after, key),
-    );
+    let before = &Document::unlimited(before, key);
+    let after = &Document::unlimited(after, key);
     let mut difference = Difference {
         before,
         after,
@@ -29,7 +31,7 @@ pub(crate) fn describe(
         names,
         out,
     };
-    difference.value(b"$", Some(before.root().item), after.root().item);
+    difference.value(b"$", Some(&before.root()), &after.root());
 }
 
 struct Difference<'d, 'a> {
@@ -41,14 +43,14 @@ struct Difference<'d, 'a> {
 }
 
 impl<'d> Difference<'d, '_> {
-    fn value(&mut self, path: &[u8], old: Option<Item<'_>>, new: Item<'_>) {
-        let is_alike = old.is_some_and(|old| old.text() == new.text());
-        let is_described = is_alike
-            && match new.shape() {
-                Shape::Object => self.members(path, new),
-                Shape::Array => self.elements(path, new),
-                _ => true,
-            };
+    fn value(&mut self, path: &[u8], old: Option<&Rc<Node<'d>>>, new: &Rc<Node<'d>>) {
+        let alike = old.filter(|old| old.item.content.body == new.item.content.body);
+        let is_described = alike.is_some_and(|old| match new.item.shape() {
+            Shape::Object | Shape::Array if old.prefix() != new.prefix() => false,
+            Shape::Object => self.members(path, old, new),
+            Shape::Array => self.elements(path, old, new),
+            _ => true,
+        });
         if !is_described {
             self.out
                 .push(&[b"JSON.SET", self.key, path, &exported(self.after, new)]);
@@ -56,39 +58,71 @@ impl<'d> Difference<'d, '_> {
     }
 
     /// Returns the names in the record that belong to a part of an object or array.
-    fn touched(&self, container: Item<'_>, part: Part) -> impl Iterator<Item = &'d [u8]> + use<'d> {
-        let start = container.id().start(part);
+    fn touched(&self, prefix: &[u8], part: Part) -> Vec<&'d [u8]> {
+        let start = part.name(prefix, &[]);
         let names = self
             .names
             .range::<[u8], _>((Bound::Included(&start[..]), Bound::Unbounded));
         names
             .copied()
-            .take_while(move |name| name.starts_with(&start))
+            .take_while(|name| name.starts_with(&start))
+            .collect()
+    }
+
+    /// Returns the labels of the children that the record may have changed.
+    fn labels(&self, old: &Node<'d>) -> BTreeSet<Cow<'d, [u8]>> {
+        let container = old.container();
+        let prefix = old.prefix();
+        let packed = |index: usize| match container.part() {
+            Part::Elements => Some(Cow::Owned(position::written(index as i64))),
+            _ => Some(container.packed_at(index)?.label()),
+        };
+        let mut labels = BTreeSet::new();
+        for name in self.touched(prefix, container.part()) {
+            labels.insert(Cow::Borrowed(&name[prefix.len() + 1..]));
+        }
+        for name in self.touched(prefix, Part::Below) {
+            labels.extend(
+                Owner::after(name, prefix.len()).and_then(|owner| match owner.link {
+                    Link::Packed(index) => packed(index),
+                    Link::Cell(slot, _) => slot.get(1..).map(Cow::Borrowed),
+                }),
+            );
+        }
+        let blocks = self.touched(prefix, Part::Taken).into_iter();
+        for (number, bitmap) in blocks.filter_map(|name| split_number(&name[prefix.len() + 1..])) {
+            let indexes = number * BLOCK_CHILDREN..number * BLOCK_CHILDREN + 8 * bitmap.len();
+            let known = Taken::read(&self.before.cells, prefix, indexes.clone());
+            let taken = indexes.filter(|it| is_in_bitmap(bitmap, *it) && !known.contains(*it));
+            labels.extend(taken.filter_map(packed));
+        }
+        labels
     }
 
     /// Describes the members of an object. Returns false if it has to be written as a whole.
-    fn members(&mut self, path: &[u8], object: Item<'_>) -> bool {
-        let (before, after) = (self.before, self.after);
-        let touched = self.touched(object, Part::Members);
-        let mut members: Vec<_> = touched
-            .map(|name| (name, before.find(name), after.find(name)))
+    fn members(&mut self, path: &[u8], before: &Rc<Node<'d>>, after: &Rc<Node<'d>>) -> bool {
+        let labels = self.labels(before);
+        let mut members: Vec<_> = labels
+            .iter()
+            .map(|name| (name, before.member(name), after.member(name)))
             .collect();
         // A member from another master may belong before those that the follower has.
-        let last_place = before.cells.value(&object.id().start(Part::LastPlace));
-        let last_place = last_place.map_or(ADDED_PLACE_MIN - 1, |cell| split_json(cell).0);
+        let last_place = last_place(&self.before.cells, before);
+        let place = |node: &Rc<Node<'_>>| node.item.content.place;
         let keeps_order = members.iter().all(|(_, old, new)| match (old, new) {
-            (Some(old), Some(new)) => old.place() == new.place(),
-            (None, Some(new)) => new.place() > last_place,
+            (Some(old), Some(new)) => place(old) == place(new),
+            (None, Some(new)) => place(new) > last_place,
             (_, None) => true,
         });
         // Redis deletes a document whose last member is removed, so removals also come last.
-        if !keeps_order || after.children(object).len() == 0 {
+        let only_removes = members.iter().all(|(_, _, new)| new.is_none());
+        if !keeps_order || (only_removes && after.children().len() == 0) {
             return false;
         }
-        members.sort_by_key(|(_, _, new)| (new.is_none(), new.map(Item::place)));
+        members.sort_by_key(|(_, _, new)| (new.is_none(), new.as_ref().map(place)));
         for (name, old, new) in members {
             // Redis knows no escapes but these two, and takes control characters as they are.
-            let escaped = layout::label(name).iter().flat_map(|byte| {
+            let escaped = name.iter().flat_map(|byte| {
                 matches!(byte, b'"' | b'\\')
                     .then_some(b'\\')
                     .into_iter()
@@ -96,7 +130,7 @@ impl<'d> Difference<'d, '_> {
             });
             let path = [path, b"[\"", &escaped.collect::<Vec<_>>(), b"\"]"].concat();
             match (old, new) {
-                (_, Some(new)) => self.value(&path, old, new),
+                (old, Some(new)) => self.value(&path, old.as_ref(), &new),
                 (Some(_), None) => self.out.push(&[b"JSON.DEL", self.key, &path]),
                 (None, None) => {}
             }
@@ -105,15 +139,17 @@ impl<'d> Difference<'d, '_> {
     }
 
     /// Describes the elements of an array. Returns false if it has to be written as a whole.
-    fn elements(&mut self, path: &[u8], array: Item<'_>) -> bool {
-        if self.touched(array, Part::WrittenLength).next().is_some() {
+    fn elements(&mut self, path: &[u8], before: &Rc<Node<'d>>, after: &Rc<Node<'d>>) -> bool {
+        let old = before.children();
+        let new = after.children();
+        let is_mostly_removed = old.len() > 2 * new.len() + BLOCK_CHILDREN;
+        if is_mostly_removed || !self.touched(after.prefix(), Part::WrittenLength).is_empty() {
             return false;
         }
-        let (before, after) = (self.before, self.after);
-        let (old, new) = (before.children(array), after.children(array));
-        let touched = self.touched(array, Part::Elements);
-        let indexes: Vec<_> = touched
-            .map(|name| (before.index_of(&old, name), after.index_of(&new, name)))
+        let labels = self.labels(before);
+        let indexes: Vec<_> = labels
+            .iter()
+            .map(|label| (old.index_of(label), new.index_of(label)))
             .collect();
         for removed in indexes.iter().rev() {
             if let (Some(index), None) = *removed {
@@ -121,24 +157,18 @@ impl<'d> Difference<'d, '_> {
                     .push(&[b"JSON.ARRPOP", self.key, path, &word(index)]);
             }
         }
-        for (was, index) in indexes
-            .into_iter()
-            .filter_map(|(was, index)| Some((was, index?)))
-        {
-            match (was, after.at(&new, index)) {
-                (Some(was), Some(item)) => self.value(
-                    &[path, b"[", &word(index), b"]"].concat(),
-                    before.at(&old, was),
-                    item,
-                ),
-                (None, Some(item)) => self.out.push(&[
-                    b"JSON.ARRINSERT",
-                    self.key,
-                    path,
-                    &word(index),
-                    &exported(after, item),
-                ]),
-                (_, None) => {}
+        for (was, index) in indexes {
+            let Some((index, item)) = index.and_then(|index| Some((index, new.at(index)?))) else {
+                continue;
+            };
+            let element = after.child(item);
+            if let Some(was) = was.and_then(|was| old.at(was)) {
+                let path = [path, b"[", &word(index), b"]"].concat();
+                self.value(&path, Some(&before.child(was)), &element);
+            } else {
+                let json = exported(self.after, &element);
+                self.out
+                    .push(&[b"JSON.ARRINSERT", self.key, path, &word(index), &json]);
             }
         }
         true

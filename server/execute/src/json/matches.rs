@@ -61,7 +61,7 @@ impl Call<'_, '_, '_> {
 pub(super) fn distinct(mut nodes: Nodes<'_>) -> Nodes<'_> {
     if nodes.len() > 1 {
         let mut seen = BTreeSet::new();
-        nodes.retain(|node| seen.insert(node.item.name));
+        nodes.retain(|node| seen.insert(node.address()));
     }
     nodes
 }
@@ -69,8 +69,13 @@ pub(super) fn distinct(mut nodes: Nodes<'_>) -> Nodes<'_> {
 /// Keeps the matches that are not inside another one.
 pub(super) fn outermost(mut nodes: Nodes<'_>) -> Nodes<'_> {
     if nodes.len() > 1 {
-        let names: BTreeSet<_> = nodes.iter().map(|node| node.item.name).collect();
-        nodes.retain(|node| !node.ancestors().any(|outer| names.contains(outer.name)));
+        let matched: BTreeSet<_> = nodes.iter().map(|node| node.address()).collect();
+        nodes.retain(|node| {
+            !node
+                .outwards()
+                .skip(1)
+                .any(|outer| matched.contains(&outer.address()))
+        });
     }
     distinct(nodes)
 }

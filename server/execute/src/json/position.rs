@@ -12,8 +12,10 @@ use tandem_merge::Stamp;
 
 /// Number of the first element that is appended.
 pub(super) const APPENDED_MIN: i64 = 1 << 24;
-/// Most steps of a position.
-const STEPS_MAX: usize = 256;
+/// Most steps that keep the insertions of one writer together. Further steps are chosen to stay few.
+const GROUPING_STEPS_MAX: usize = 3;
+/// Bound of the numbers of those further steps, in both directions.
+const SPREAD: i64 = 1 << 61;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Step {
@@ -61,14 +63,10 @@ pub(super) fn written(number: i64) -> Vec<u8> {
     }])
 }
 
-/// Returns a position between two neighbours, where `None` is an end of the array. Fails if it would be too long.
-pub(super) fn between(
-    left: Option<&[u8]>,
-    right: Option<&[u8]>,
-    writer: u32,
-    now: Stamp,
-) -> Option<Vec<u8>> {
-    let (writer, time) = (i64::from(writer), now.cast_signed());
+/// Returns a position between two neighbours, where an empty one is an end of the array.
+pub(super) fn between(left: &[u8], right: &[u8], writer: u32, now: Stamp) -> Vec<u8> {
+    let writer = i64::from(writer);
+    let time = now.cast_signed();
     let at = |number| Step {
         number,
         writer,
@@ -84,15 +82,11 @@ pub(super) fn between(
             at(step.number.saturating_add(1))
         }
     };
-    let (left, right) = (
-        decode(left.unwrap_or_default()),
-        decode(right.unwrap_or_default()),
-    );
+    let left = decode(left);
+    let right = decode(right);
     if right.is_empty() {
         let last = left.first().filter(|step| step.number >= APPENDED_MIN);
-        return Some(encode(
-            &[last.map_or(at(APPENDED_MIN), |step| after(*step))],
-        ));
+        return encode(&[last.map_or(at(APPENDED_MIN), |step| after(*step))]);
     }
     let beside = (0..left.len()).map(|depth| [&left[..depth], &[after(left[depth])]].concat());
     // A first step among the written elements could be hidden with them.
@@ -108,5 +102,40 @@ pub(super) fn between(
         ]
         .concat()
     });
-    (path.len() <= STEPS_MAX).then(|| encode(&path))
+    if path.len() <= GROUPING_STEPS_MAX {
+        return encode(&path);
+    }
+    encode(&in_gap(&left, &right, at(0)).unwrap_or(path))
+}
+
+/// Returns the shortest path whose last number lies strictly between those of the neighbours.
+fn in_gap(left: &[Step], right: &[Step], step: Step) -> Option<Vec<Step>> {
+    let left_time = left.last()?.time;
+    let right_time = right.last()?.time;
+    let time = step.time.max(left_time.max(right_time).saturating_add(1));
+    (GROUPING_STEPS_MAX..=left.len()).find_map(|depth| {
+        let shared = &left[..depth];
+        let low = left.get(depth).map_or(-SPREAD, |step| step.number);
+        let next = right.strip_prefix(shared).and_then(<[Step]>::first);
+        let high = next.map_or(SPREAD, |step| step.number);
+        let gap = high.checked_sub(low).filter(|gap| *gap > 1)?;
+        // A wide gap leaves room for insertions on alternating sides, as in the middle of an array. If they come
+        // otherwise, it shrinks fast, and then leaves room for a series in one direction. The rest is halved.
+        let number = match (gap.ilog2(), left_time < right_time) {
+            (48.., true) | (34..48, false) => low + gap / 1024,
+            (34.., _) => high - gap / 1024,
+            _ => low + gap / 2,
+        };
+        Some(
+            [
+                shared,
+                &[Step {
+                    number,
+                    time,
+                    ..step
+                }],
+            ]
+            .concat(),
+        )
+    })
 }

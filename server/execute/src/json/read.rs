@@ -1,33 +1,28 @@
 //! Commands that read a document.
 
-use super::document::{Document, Item};
+use super::document::{Document, Node};
+use super::expand::write_number;
 use super::failure::{Failure, Result};
 use super::matches::count;
 use super::path::Path;
-use super::render::{Format, Renderer, check_size};
+use super::render::{Format, Renderer, check_size, compact};
 use super::select::{from_end, select};
-use super::value::{Shape, Value, number, type_name, unquote};
+use super::value::{Shape, Value, is_same_head, number, type_name, unquote};
 use crate::argument::{integer, is};
 use crate::refusal::Refusal;
-use tandem_merge::{Draft, Number};
+use std::rc::Rc;
+use tandem_merge::Draft;
 use tandem_proto::{Protocol, Reply};
-
-fn items<'d>(document: &'d Document<'_>, path: &Path<'_>) -> Result<Vec<Item<'d>>> {
-    Ok(select(document, path)?
-        .iter()
-        .map(|node| node.item)
-        .collect())
-}
 
 /// Returns the JSON for the matches of one path, or an object with those of several.
 fn render(document: &Document<'_>, paths: &[Path<'_>], format: Format<'_>) -> Result<Vec<u8>> {
     let is_legacy = paths.iter().all(|path| path.is_legacy);
     let write = |renderer: &mut Renderer<'_, '_>, path: &Path<'_>| {
-        let items = items(document, path)?;
+        let nodes = select(document, path)?;
         if is_legacy {
-            renderer.value(*items.first().ok_or_else(|| path.missing(""))?)
+            renderer.value(nodes.first().ok_or_else(|| path.missing(""))?)
         } else {
-            renderer.array(&items)
+            renderer.array(&nodes)
         }
     };
     let mut renderer = Renderer::new(document, format);
@@ -100,7 +95,7 @@ pub(super) struct Question {
     shape: Option<(Shape, &'static str)>,
     /// Whether an older path without a match is answered with null, and not with an error.
     may_miss: bool,
-    answer: fn(&Document<'_>, Item<'_>, &mut Reply<'_>) -> Result,
+    answer: fn(&Document<'_>, &Rc<Node<'_>>, &mut Reply<'_>) -> Result,
 }
 
 const fn about(shape: Shape, name: &'static str, may_miss: bool) -> Question {
@@ -142,8 +137,8 @@ pub(super) fn ask(
 ) -> Result {
     let path = Path::or_root(args.get(2))?;
     match Document::open(draft, args[1])? {
-        Some(document) => answer_each(question, &document, &path, reply, |item, reply| {
-            (question.answer)(&document, item, reply)
+        Some(document) => answer_each(question, &document, &path, reply, |node, reply| {
+            (question.answer)(&document, node, reply)
         }),
         None if !path.is_legacy && question.shape.is_some() => Err(Failure::no_key()),
         None => {
@@ -158,21 +153,25 @@ fn answer_each(
     document: &Document<'_>,
     path: &Path<'_>,
     reply: &mut Reply<'_>,
-    answer: impl Fn(Item<'_>, &mut Reply<'_>) -> Result,
+    answer: impl Fn(&Rc<Node<'_>>, &mut Reply<'_>) -> Result,
 ) -> Result {
-    let (mut items, start) = (items(document, path)?, reply.written().len());
-    match (path.is_legacy, items.is_empty()) {
-        (false, _) => reply.array(items.len()),
-        (true, false) => items.truncate(1),
+    let mut nodes = select(document, path)?;
+    let start = reply.written().len();
+    match (path.is_legacy, nodes.is_empty()) {
+        (false, _) => reply.array(nodes.len()),
+        (true, false) => nodes.truncate(1),
         (true, true) if question.may_miss => reply.null(),
         (true, true) => return Err(path.missing("")),
     }
-    for item in items {
+    for node in &nodes {
         check_size(reply.written().len() - start)?;
-        match question.shape.filter(|(shape, _)| *shape != item.shape()) {
-            None => answer(item, reply)?,
+        match question
+            .shape
+            .filter(|(shape, _)| *shape != node.item.shape())
+        {
+            None => answer(node, reply)?,
             Some((_, name)) if path.is_legacy => {
-                return Err(Failure::wrong_type(name, type_name(item.text())));
+                return Err(Failure::wrong_type(name, type_name(node.item.text())));
             }
             Some(_) => reply.null(),
         }
@@ -215,19 +214,19 @@ pub(super) fn arrindex(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>)
     );
     let document = Document::open(draft, args[1])?.ok_or_else(|| path.missing(""))?;
     answer_each(&ARRLEN, &document, &path, reply, |array, reply| {
-        let children = document.children(array);
+        let children = array.children();
         let (length, mut found) = (children.len(), -1);
         let stop = if stop == 0 {
             length as i64
         } else {
             from_end(stop, length).min(length as i64)
         };
-        for index in from_end(start, length).min(length as i64 - 1).max(0)..stop {
+        let first = from_end(start, length).min(length as i64 - 1).max(0);
+        for (index, item) in (first..stop).zip(children.starting_at(first as usize)) {
             document.spend(1)?;
-            let item = document
-                .at(&children, index as usize)
-                .filter(|item| item.text() == wanted.head());
-            if item.map(|item| document.value(item)).transpose()?.as_ref() == Some(&wanted) {
+            if is_same_head(item.text(), wanted.head())
+                && document.value(&array.child(item))? == wanted
+            {
                 found = index;
                 break;
             }
@@ -237,67 +236,54 @@ pub(super) fn arrindex(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>)
     })
 }
 
-fn length(document: &Document<'_>, item: Item<'_>, reply: &mut Reply<'_>) -> Result {
-    let length = match item.shape() {
-        Shape::String => unquote(document.read(item)?).len(),
-        _ => document.children(item).len(),
+fn length(document: &Document<'_>, node: &Rc<Node<'_>>, reply: &mut Reply<'_>) -> Result {
+    let length = match node.item.shape() {
+        Shape::String => unquote(document.read(node.item)?).len(),
+        _ => node.children().len(),
     };
     count(reply, length);
     Ok(())
 }
 
-fn names(document: &Document<'_>, item: Item<'_>, reply: &mut Reply<'_>) -> Result {
-    let members = document.in_order(item)?;
-    reply.array(members.len());
-    members.iter().try_for_each(|member| {
-        reply.bulk(member.label());
-        document.spend(member.name.len() / 256)
-    })
+fn names(document: &Document<'_>, node: &Rc<Node<'_>>, reply: &mut Reply<'_>) -> Result {
+    reply.array(node.children().len());
+    document.visit(node, |member| name(document, &member, reply))
+}
+
+fn name(document: &Document<'_>, member: &Node<'_>, reply: &mut Reply<'_>) -> Result {
+    let name = member.item.label();
+    reply.bulk(&name);
+    document.spend(name.len() / 256)
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "all answers have this result")]
-fn type_of(_: &Document<'_>, item: Item<'_>, reply: &mut Reply<'_>) -> Result {
-    reply.bulk(type_name(item.text()).as_bytes());
+fn type_of(_: &Document<'_>, node: &Rc<Node<'_>>, reply: &mut Reply<'_>) -> Result {
+    reply.bulk(type_name(node.item.text()).as_bytes());
     Ok(())
 }
 
-fn size(document: &Document<'_>, item: Item<'_>, reply: &mut Reply<'_>) -> Result {
-    let (mut bytes, mut items) = (0, vec![item]);
-    while let Some(item) = items.pop() {
-        bytes += item.name.len() + item.cell.len();
-        items.extend(document.in_order(item)?);
-    }
-    count(reply, bytes);
+fn size(document: &Document<'_>, node: &Rc<Node<'_>>, reply: &mut Reply<'_>) -> Result {
+    count(reply, compact(document, node)?.len());
     Ok(())
 }
 
-fn as_resp(document: &Document<'_>, item: Item<'_>, reply: &mut Reply<'_>) -> Result {
-    let (text, children) = (document.read(item)?, document.in_order(item)?);
+fn as_resp(document: &Document<'_>, node: &Rc<Node<'_>>, reply: &mut Reply<'_>) -> Result {
+    let text = document.read(node.item)?;
     let word = || String::from_utf8_lossy(text);
-    match item.shape() {
+    match node.item.shape() {
         Shape::Null | Shape::Number => write_number(reply, number(text)),
         Shape::Boolean => reply.simple(&word()),
         Shape::String => reply.bulk(&unquote(text)),
         shape @ (Shape::Array | Shape::Object) => {
-            reply.array(1 + children.len() * if shape == Shape::Object { 2 } else { 1 });
+            reply.array(1 + node.children().len() * if shape == Shape::Object { 2 } else { 1 });
             reply.simple(&word());
-            for child in children {
+            document.visit(node, |child| {
                 if shape == Shape::Object {
-                    document.spend(child.name.len() / 256)?;
-                    reply.bulk(child.label());
+                    name(document, &child, reply)?;
                 }
-                as_resp(document, child, reply)?;
-            }
+                as_resp(document, &child, reply)
+            })?;
         }
     }
     Ok(())
-}
-
-/// Writes a number as an integer or a double of the protocol.
-pub(super) fn write_number(reply: &mut Reply<'_>, number: Option<Number>) {
-    match number {
-        Some(Number::Int(value)) => reply.integer(value),
-        Some(Number::Float(value)) => reply.double(value),
-        None => reply.null(),
-    }
 }

@@ -1,8 +1,11 @@
 //! Writes stored values as JSON.
 
-use super::document::{Document, Item};
+use super::container::{Home, runs_from};
+use super::document::{Document, Node};
 use super::failure::{Failure, Result};
+use super::packed;
 use super::value::{Shape, quote};
+use std::rc::Rc;
 use tandem_merge::Draft;
 
 /// Most bytes of JSON in one reply.
@@ -46,28 +49,68 @@ impl<'d, 'a> Renderer<'d, 'a> {
         }
     }
 
-    pub(super) fn value(&mut self, item: Item<'_>) -> Result {
-        match item.shape() {
-            Shape::Array => self.array(&self.document.in_order(item)?),
-            Shape::Object => self.enclose(
-                *b"{}",
-                &self.document.in_order(item)?,
-                |renderer, member| {
-                    renderer.name(member.label());
-                    renderer.value(*member)
-                },
-            ),
-            _ => self.append(item.text()),
+    pub(super) fn value(&mut self, node: &Rc<Node<'_>>) -> Result {
+        let Format {
+            indent,
+            newline,
+            space,
+        } = self.format;
+        let is_compact = indent.is_empty() && newline.is_empty() && space.is_empty();
+        if !node.item.is_container() || (is_compact && !node.has_cells()) {
+            return self.append(node.item.content.body);
         }
+        let children = node.children();
+        let is_object = node.item.shape() == Shape::Object;
+        let brackets = if is_object { *b"{}" } else { *b"[]" };
+        let is_verbatim = is_compact && !node.container().has_cells_below();
+        if is_verbatim && children.are_all_in_runs() {
+            return self.runs(brackets, node);
+        }
+        self.document.spend(1 + children.len() / 4)?;
+        self.enclose(brackets, children.starting_at(0), |renderer, item| {
+            match item.home {
+                Home::Packed(quoted) if is_object => {
+                    renderer.out.extend_from_slice(quoted);
+                    renderer.colon();
+                }
+                Home::Cell(_) if is_object => renderer.name(&item.label()),
+                _ => {}
+            }
+            if !item.is_container() || (is_verbatim && matches!(item.home, Home::Packed(_))) {
+                return renderer.append(item.content.body);
+            }
+            renderer.value(&node.child(item))
+        })
     }
 
-    pub(super) fn array(&mut self, items: &[Item<'_>]) -> Result {
-        self.enclose(*b"[]", items, |renderer, item| renderer.value(*item))
+    /// Writes a value whose runs have the text of all its children.
+    fn runs(&mut self, [open, close]: [u8; 2], node: &Node<'_>) -> Result {
+        let mut separator = open;
+        for (_, run) in runs_from(&self.document.cells, node.prefix(), 0) {
+            self.out.reserve(run.len());
+            for (quoted, body) in packed::entries(run, node.item.shape()) {
+                self.out.push(std::mem::replace(&mut separator, b','));
+                if !quoted.is_empty() {
+                    self.out.extend_from_slice(quoted);
+                    self.out.push(b':');
+                }
+                self.out.extend_from_slice(body);
+            }
+        }
+        self.append(&[close])
+    }
+
+    pub(super) fn array(&mut self, nodes: &[Rc<Node<'_>>]) -> Result {
+        self.enclose(*b"[]", nodes, Self::value)
     }
 
     /// Writes the name of a member, up to its value.
     pub(super) fn name(&mut self, name: &[u8]) {
         quote(name, &mut self.out);
+        self.colon();
+    }
+
+    fn colon(&mut self) {
         self.out.push(b':');
         self.out.extend_from_slice(self.format.space);
     }
@@ -76,18 +119,21 @@ impl<'d, 'a> Renderer<'d, 'a> {
     pub(super) fn enclose<T>(
         &mut self,
         [open, close]: [u8; 2],
-        children: &[T],
-        write: impl Fn(&mut Self, &T) -> Result,
+        children: impl IntoIterator<Item = T>,
+        write: impl Fn(&mut Self, T) -> Result,
     ) -> Result {
         self.out.push(open);
         self.depth += 1;
-        for (index, child) in children.iter().enumerate() {
-            self.out.extend((index > 0).then_some(b','));
+        let mut is_empty = true;
+        for child in children {
+            if !std::mem::take(&mut is_empty) {
+                self.out.push(b',');
+            }
             self.break_line()?;
             write(self, child)?;
         }
         self.depth -= 1;
-        if !children.is_empty() {
+        if !is_empty {
             self.break_line()?;
         }
         self.append(&[close])
@@ -114,24 +160,24 @@ impl<'d, 'a> Renderer<'d, 'a> {
 }
 
 /// Returns a value as compact JSON.
-pub(super) fn compact(document: &Document<'_>, item: Item<'_>) -> Result<Vec<u8>> {
+pub(super) fn compact(document: &Document<'_>, node: &Rc<Node<'_>>) -> Result<Vec<u8>> {
     let mut renderer = Renderer::new(document, Format::default());
-    renderer.value(item).map(|()| renderer.out)
+    renderer.value(node).map(|()| renderer.out)
 }
 
 /// Returns a value of an [unlimited](Document::unlimited) document as compact JSON of any size.
-pub(super) fn exported(document: &Document<'_>, item: Item<'_>) -> Vec<u8> {
+pub(super) fn exported(document: &Document<'_>, node: &Rc<Node<'_>>) -> Vec<u8> {
     let mut renderer = Renderer {
         is_limited: false,
         ..Renderer::new(document, Format::default())
     };
     // Only a limit could make it fail.
-    renderer.value(item).ok();
+    renderer.value(node).ok();
     renderer.out
 }
 
 /// Returns the document of a key as compact JSON.
 pub(crate) fn whole(draft: &Draft<'_>, key: &[u8]) -> Vec<u8> {
     let document = Document::unlimited(draft, key);
-    exported(&document, document.root().item)
+    exported(&document, &document.root())
 }

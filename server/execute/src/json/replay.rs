@@ -1,6 +1,7 @@
 //! Commands from the replication stream of a server that keeps an emptied document, as the module did before Redis 8.
 
-use super::edit::Changes;
+use super::edit::restore;
+use super::packed::Packed;
 use super::path::Path;
 use super::value::Value;
 use crate::env::Env;
@@ -22,9 +23,8 @@ pub fn restore_emptied(id: CommandId, args: &[&[u8]], draft: &mut Draft<'_>, env
             && draft.kind(key).is_none()
             && Path::parse(path)
                 .is_ok_and(|path| path.is_root() == matches!(empty, Value::Array(_)))
-            && let Ok(changes) = Changes::whole(&empty)
         {
-            changes.apply(key, draft, env);
+            restore(&Packed::of(&empty), key, draft, env);
         }
     }
 }

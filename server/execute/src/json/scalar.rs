@@ -1,45 +1,14 @@
 //! Commands that change numbers, strings and booleans.
 
+use super::arithmetic::Arithmetic;
+use super::expand::write_number;
 use super::failure::{Failure, Result};
 use super::matches::{Call, answer, answer_all, count};
+use super::packed::Packed;
 use super::path::Path;
-use super::read::write_number;
 use super::value::{Shape, Value, number, type_name, unquote};
-use tandem_merge::{Kind, Number, json_number, split_json};
+use tandem_merge::{Kind, split_json};
 use tandem_proto::{Protocol, Reply};
-
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Arithmetic {
-    Add,
-    Multiply,
-    Power,
-}
-
-impl Arithmetic {
-    /// Returns the result, which is an integer if both operands are.
-    fn apply(self, old: Number, operand: Number) -> Result<Number> {
-        if let (Number::Int(old), Number::Int(operand)) = (old, operand) {
-            let result = match self {
-                Self::Add => old.checked_add(operand),
-                Self::Multiply => old.checked_mul(operand),
-                Self::Power => u32::try_from(operand)
-                    .ok()
-                    .and_then(|power| old.checked_pow(power)),
-            };
-            return result
-                .map(Number::Int)
-                .ok_or_else(|| Failure::new("numeric overflow"));
-        }
-        let (old, operand) = (old.as_float(), operand.as_float());
-        let result = match self {
-            Self::Add => old + operand,
-            Self::Multiply => old * operand,
-            Self::Power => old.powf(operand),
-        };
-        let result = result.is_finite().then_some(Number::Float(result));
-        result.ok_or_else(|| Failure::new("result is not a number"))
-    }
-}
 
 /// `JSON.NUMINCRBY | JSON.NUMMULTBY | JSON.NUMPOWBY key path number`
 pub(super) fn calculate(
@@ -49,24 +18,17 @@ pub(super) fn calculate(
     reply: &mut Reply<'_>,
 ) -> Result {
     // The operand matters only if a number matches.
-    let bad_number = || Failure::new("bad input number");
-    let operand =
-        Value::parse(args[3]).and_then(|value| number(value.head()).ok_or_else(bad_number));
+    let operand = Value::parse(args[3]);
     let path = Path::parse(args[2])?;
     let names = call.change_each(&path, Shape::Number, |edit, node| {
-        let (old, operand) = (
-            number(node.item.text()).ok_or_else(bad_number)?,
-            operand.clone()?,
-        );
-        let new = arithmetic.apply(old, operand)?;
-        match (arithmetic, new) {
-            (Arithmetic::Add, Number::Int(_)) => edit.increment(node, operand, new)?,
-            (Arithmetic::Add, Number::Float(_)) => {
-                edit.increment(node, Number::Float(operand.as_float()), new)?;
-            }
-            _ => edit.replace(node, &Value::scalar(split_json(&json_number(&[], new)).1))?,
+        let operand = operand.as_ref().map_err(Failure::clone)?.head();
+        let parent = node.parent.as_ref().map(|parent| parent.item.shape());
+        let outcome = arithmetic.apply(node.item.text(), operand, parent)?;
+        match outcome.increment {
+            Some(delta) => edit.increment(node, delta, outcome.value.head())?,
+            None => edit.replace(node, &Packed::of(&outcome.value))?,
         }
-        Ok(node.item.name.to_vec())
+        Ok(node.cell_name())
     })?;
     // The reply has the sums as every reader gets them.
     let stored = |name: Vec<u8>| {
@@ -118,7 +80,7 @@ pub(super) fn strappend(
             return Err(Failure::wrong_type("string", type_name(suffix)));
         };
         let new = [old, suffix].concat();
-        edit.replace(node, &Value::scalar(&new))?;
+        edit.replace(node, &Packed::of_canonical(&new))?;
         Ok(unquote(&new).len())
     })?;
     answer((&path, "not a string"), lengths, reply, count)
@@ -129,7 +91,7 @@ pub(super) fn toggle(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Re
     let path = Path::parse(args[2])?;
     let values = call.change_each(&path, Shape::Boolean, |edit, node| {
         let new = node.item.text() != b"true";
-        edit.replace(node, &Value::scalar(new.to_string()))
+        edit.replace(node, &Packed::of_canonical(new.to_string().as_bytes()))
             .map(|()| new)
     })?;
     answer((&path, "not a bool"), values, reply, |reply, value| {

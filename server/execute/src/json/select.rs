@@ -1,6 +1,6 @@
 //! Finds the values that a path matches, in the order in which Redis returns them.
 
-use super::document::{Document, Item, Node};
+use super::document::{Document, Node};
 use super::failure::Result;
 use super::path::{Filter, Operator, Path, Segment, Selector, Term};
 use super::pattern::Patterns;
@@ -52,53 +52,54 @@ impl<'d, 'a> Search<'d, 'a> {
     }
 
     fn apply(&mut self, segment: &Segment, node: &Rc<Node<'d>>, found: &mut Nodes<'d>) -> Result {
-        let (document, item) = (self.document, node.item);
-        let shape = item.shape();
-        if !matches!(shape, Shape::Object | Shape::Array) {
+        if !node.item.is_container() {
             return Ok(());
         }
+        let document = self.document;
         document.spend(1)?;
-        let mut add = |child: Option<Item<'d>>| {
-            found.extend(child.map(|child| node.child(child)));
+        let mut add = |child: Option<Rc<Node<'d>>>| {
+            found.extend(child);
             document.spend(1)
         };
         match &segment.selector {
-            Selector::All => document
-                .in_order(item)?
-                .into_iter()
-                .try_for_each(|child| add(Some(child)))?,
+            Selector::All => document.visit(node, |child| add(Some(child)))?,
             Selector::Names(names) => names.iter().try_for_each(|name| {
                 document.spend(name.len() / 256)?;
-                add(document.member(item, name.as_bytes()))
+                add(node.member(name.as_bytes()))
             })?,
-            Selector::Indexes(_) | Selector::Slice { .. } if shape == Shape::Object => {}
+            Selector::Indexes(_) | Selector::Slice { .. } if node.item.shape() == Shape::Object => {
+            }
             Selector::Indexes(indexes) => {
-                let children = document.children(item);
+                let children = node.children();
                 for index in indexes {
                     // As in Redis, an index before the start stands for the first element.
-                    add(document.at(&children, from_end(*index, children.len()).max(0) as usize))?;
+                    let item = children.at(from_end(*index, children.len()).max(0) as usize);
+                    add(item.map(|item| node.child(item)))?;
                 }
             }
             Selector::Slice { start, end, step } => {
-                let children = document.children(item);
+                let children = node.children();
                 let length = children.len();
                 let bound = |index| from_end(index, length).clamp(0, length as i64) as usize;
-                for index in (start.map_or(0, bound)..end.map_or(length, bound)).step_by(*step) {
-                    add(document.at(&children, index))?;
+                let range = start.map_or(0, bound)..end.map_or(length, bound);
+                document.spend(range.len() / 16)?;
+                for item in children
+                    .starting_at(range.start)
+                    .take(range.len())
+                    .step_by(*step)
+                {
+                    add(Some(node.child(item)))?;
                 }
             }
-            Selector::Filter(filter) => {
-                for child in document.in_order(item)? {
-                    if self.accepts(filter, &node.child(child))? {
-                        add(Some(child))?;
-                    }
+            Selector::Filter(filter) => document.visit(node, |child| {
+                if self.accepts(filter, &child)? {
+                    add(Some(child))?;
                 }
-            }
+                Ok(())
+            })?,
         }
         if segment.descends {
-            for child in document.in_order(item)? {
-                self.apply(segment, &node.child(child), found)?;
-            }
+            document.visit(node, |child| self.apply(segment, &child, found))?;
         }
         Ok(())
     }
@@ -152,7 +153,7 @@ impl<'d, 'a> Search<'d, 'a> {
         }
         self.matches(term, node)?
             .iter()
-            .map(|node| self.document.value(node.item))
+            .map(|node| self.document.value(node))
             .collect()
     }
 
