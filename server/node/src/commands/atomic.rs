@@ -447,7 +447,7 @@ impl AtomicRun<'_, '_, '_, '_> {
     }
 
     /// Fails unless all of these databases are locked as a whole. A partition may have arrived since they were locked.
-    fn check_whole(&self, numbers: &[u32]) -> Result<(), StoreError> {
+    pub(super) fn check_whole(&self, numbers: &[u32]) -> Result<(), StoreError> {
         let is_whole = |number: &u32| self.needs.0.get(*number).is_some_and(|need| need.whole);
         let missing = numbers.iter().find(|number| !is_whole(number));
         missing.map_or(Ok(()), |number| Err(StoreError::Moved(*number)))

@@ -313,6 +313,7 @@ fn about_stats(server: &Server, out: &mut String) {
     field(out, "expired_keys", get(&stats.expired));
     field(out, "expired_subkeys", get(&stats.expired_fields));
     field(out, "evicted_keys", get(&stats.evicted_keys));
+    field(out, "evicted_scripts", get(&stats.evicted_scripts));
     field(out, "evicted_clients", get(&stats.evicted_clients));
     field(out, "evicted_objects", get(&stats.unloaded));
     field(out, "keyspace_hits", get(&stats.hits));

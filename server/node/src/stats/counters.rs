@@ -90,6 +90,8 @@ pub struct Stats {
     pub unloaded: AtomicU64,
     /// Keys that a cache has removed to make room.
     pub evicted_keys: AtomicU64,
+    /// Scripts of `EVAL` that have made room for newer ones.
+    pub evicted_scripts: AtomicU64,
     /// Clients that were disconnected because of `maxmemory-clients`.
     pub evicted_clients: AtomicU64,
     pub input_bytes: AtomicU64,
@@ -145,6 +147,7 @@ impl Stats {
             &self.expired_fields,
             &self.unloaded,
             &self.evicted_keys,
+            &self.evicted_scripts,
             &self.evicted_clients,
             &self.input_bytes,
             &self.output_bytes,

@@ -52,12 +52,12 @@ macro_rules! list_commands {
             "1.2.0" "O(1)"
             "source destination"
             "Moves an element from the tail of a list to the head of another one.",
-        BLPop "blpop" -3 [WRITE NOSCRIPT BLOCKING] [until(1, Take)]
+        BLPop "blpop" -3 [WRITE BLOCKING] [until(1, Take)]
             Data ShowsData []
             "2.0.0" "O(K) for K keys"
             "key... timeout"
             "Removes the head of a list and returns it, or waits until there is one.",
-        BRPop "brpop" -3 [WRITE NOSCRIPT BLOCKING] [until(1, Take)]
+        BRPop "brpop" -3 [WRITE BLOCKING] [until(1, Take)]
             Data ShowsData []
             "2.0.0" "O(K) for K keys"
             "key... timeout"
@@ -67,7 +67,7 @@ macro_rules! list_commands {
             "7.0.0" "O(K + N) for K keys, N elements returned"
             "timeout numkeys key... (LEFT | RIGHT) [COUNT count]"
             "Removes elements from the first list that is not empty and returns them, or waits for one.",
-        BLMove "blmove" 6 [WRITE DENYOOM NOSCRIPT BLOCKING] [at(1, Take), at(2, Insert)]
+        BLMove "blmove" 6 [WRITE DENYOOM BLOCKING] [at(1, Take), at(2, Insert)]
             Data ShowsData []
             "6.2.0" "O(1)"
             "source destination (LEFT | RIGHT) (LEFT | RIGHT) timeout"
@@ -77,7 +77,7 @@ macro_rules! list_commands {
             "8.10.0" "O(N) for N elements moved"
             "source destination (LEFT | RIGHT) (LEFT | RIGHT) timeout [(COUNT count | EXACTLY count) (OBO | BULK)]"
             "Moves several elements from one list to another, or waits until there are enough.",
-        BRPopLPush "brpoplpush" 4 [WRITE DENYOOM NOSCRIPT BLOCKING] [at(1, Take), at(2, Insert)]
+        BRPopLPush "brpoplpush" 4 [WRITE DENYOOM BLOCKING] [at(1, Take), at(2, Insert)]
             Data ShowsData []
             "2.2.0" "O(1)"
             "source destination timeout"
