@@ -1,26 +1,35 @@
 //! Reads a document in CBOR (RFC 8949), as newer versions of Redis' module store it. They write no indefinite lengths,
 //! and pack arrays of numbers as in RFC 8746.
 
-use super::value::{CELLS_MAX, DEPTH_MAX, Value};
+use super::precision::Precision;
+use super::text::DEPTH_MAX;
+use super::value::quote;
+use std::collections::BTreeSet;
 
 /// The module's own tag for an array of 16-bit floats with the exponent of 32-bit ones.
 const BF16_TAG: u64 = 0x1_0000;
 
-/// Returns the value, or `None` if it is malformed or exceeds a limit of documents.
-pub(super) fn decode(bytes: &[u8]) -> Option<Value> {
+/// Returns the value as canonical text, or `None` if it is malformed or too deep.
+pub(super) fn to_text(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut decoder = Decoder {
         rest: bytes,
-        values_left: CELLS_MAX,
+        out: Vec::with_capacity(bytes.len()),
     };
-    decoder.value(0).filter(|_| decoder.rest.is_empty())
+    decoder.value(0)?;
+    decoder.rest.is_empty().then_some(decoder.out)
 }
 
-/// Converts the bits of a number, which begin at the highest of 64, given how many of those are unused.
-type Conversion = fn(u64, usize) -> Option<Value>;
+/// The type of the numbers in a packed array.
+#[derive(Clone, Copy)]
+enum Element {
+    Unsigned,
+    Signed,
+    Float(Precision),
+}
 
 struct Decoder<'b> {
     rest: &'b [u8],
-    values_left: usize,
+    out: Vec<u8>,
 }
 
 impl<'b> Decoder<'b> {
@@ -48,77 +57,119 @@ impl<'b> Decoder<'b> {
         self.take(length)
     }
 
-    fn value(&mut self, depth: usize) -> Option<Value> {
-        self.values_left = self
-            .values_left
-            .checked_sub(1)
-            .filter(|_| depth <= DEPTH_MAX)?;
+    /// Converts a value inside `depth` objects and arrays.
+    fn value(&mut self, depth: usize) -> Option<()> {
         let (first, argument) = self.head()?;
-        Some(match (first >> 5, first % 32) {
-            (0, _) => Value::scalar(argument.to_string()),
-            (1, _) => Value::scalar((!i64::try_from(argument).ok()?).to_string()),
-            (3, _) => Value::string(str::from_utf8(self.take(argument)?).ok()?),
-            (4, _) => Value::Array(
-                (0..argument)
-                    .map(|_| self.value(depth + 1))
-                    .collect::<Option<_>>()?,
-            ),
-            (5, _) => {
-                let member = |_| {
-                    Some((
-                        str::from_utf8(self.string(3)?).ok()?.to_owned(),
-                        self.value(depth + 1)?,
-                    ))
-                };
-                Value::Object(Box::new((0..argument).map(member).collect::<Option<_>>()?))
+        match (first >> 5, first % 32) {
+            (0, _) => self.integer(argument),
+            (1, _) => self.integer(!i64::try_from(argument).ok()?),
+            (3, _) => {
+                let content = self.take(argument)?;
+                self.quote(content)?;
             }
-            (6, _) => self.packed(argument)?,
-            (7, 20) => Value::scalar("false"),
-            (7, 21) => Value::scalar("true"),
-            (7, 22) => Value::scalar("null"),
-            (7, 25) => float(f64::from(half(argument)))?,
-            (7, 26) => float(f64::from(f32::from_bits(argument as u32)))?,
-            (7, 27) => float(f64::from_bits(argument))?,
+            (4, _) if depth < DEPTH_MAX => {
+                self.list(*b"[]", 0..argument, |decoder, _| decoder.value(depth + 1))?
+            }
+            (5, _) if depth < DEPTH_MAX => self.object(argument, depth + 1)?,
+            (6, _) if depth < DEPTH_MAX => self.packed(argument)?,
+            (7, 20) => self.out.extend_from_slice(b"false"),
+            (7, 21) => self.out.extend_from_slice(b"true"),
+            (7, 22) => self.out.extend_from_slice(b"null"),
+            (7, 25) => self.float(from_bits(Precision::Fp16, argument), Precision::Fp64)?,
+            (7, 26) => self.float(from_bits(Precision::Fp32, argument), Precision::Fp64)?,
+            (7, 27) => self.float(f64::from_bits(argument), Precision::Fp64)?,
             _ => return None,
+        }
+        Some(())
+    }
+
+    fn list<T>(
+        &mut self,
+        [open, close]: [u8; 2],
+        children: impl Iterator<Item = T>,
+        mut convert: impl FnMut(&mut Self, T) -> Option<()>,
+    ) -> Option<()> {
+        self.out.push(open);
+        for (index, child) in children.enumerate() {
+            self.out.extend((index > 0).then_some(b','));
+            convert(self, child)?;
+        }
+        self.out.push(close);
+        Some(())
+    }
+
+    fn object(&mut self, count: u64, depth: usize) -> Option<()> {
+        let mut names = BTreeSet::new();
+        self.list(*b"{}", 0..count, |decoder, _| {
+            let name = decoder.string(3)?;
+            if !names.insert(name) {
+                return None;
+            }
+            decoder.quote(name)?;
+            decoder.out.push(b':');
+            decoder.value(depth)
         })
     }
 
-    /// Reads an array of little-endian numbers.
-    fn packed(&mut self, tag: u64) -> Option<Value> {
-        let (width, convert): (usize, Conversion) = match tag {
-            64 | 69..=71 => (1 << (tag % 4), |bits, unused| {
-                Some(Value::scalar((bits >> unused).to_string()))
-            }),
-            72 | 77..=79 => (1 << (tag % 4), |bits, unused| {
-                Some(Value::scalar((bits as i64 >> unused).to_string()))
-            }),
-            84 => (2, |bits, _| float(half(bits >> 48))),
-            85 => (4, |bits, _| float(f32::from_bits((bits >> 32) as u32))),
-            86 => (8, |bits, _| float(f64::from_bits(bits))),
-            BF16_TAG => (2, |bits, _| float(f32::from_bits((bits >> 32) as u32))),
+    /// Converts an array of little-endian numbers.
+    fn packed(&mut self, tag: u64) -> Option<()> {
+        let (width, element): (usize, _) = match tag {
+            64 | 69..=71 => (1 << (tag % 4), Element::Unsigned),
+            72 | 77..=79 => (1 << (tag % 4), Element::Signed),
+            84 => (2, Element::Float(Precision::Fp16)),
+            85 => (4, Element::Float(Precision::Fp32)),
+            86 => (8, Element::Float(Precision::Fp64)),
+            BF16_TAG => (2, Element::Float(Precision::Bf16)),
             _ => return None,
         };
         let bytes = self.string(2).filter(|bytes| bytes.len() % width == 0)?;
-        self.values_left = self.values_left.checked_sub(bytes.len() / width)?;
-        let bits = |number: &[u8]| {
-            number
+        let unused = 64 - 8 * width;
+        self.list(*b"[]", bytes.chunks(width), |decoder, number| {
+            let bits = number
                 .iter()
-                .fold(0, |all, byte| all >> 8 | u64::from(*byte) << 56)
-        };
-        let values = bytes
-            .chunks(width)
-            .map(|number| convert(bits(number), 64 - 8 * width));
-        values.collect::<Option<_>>().map(Value::Array)
+                .rfold(0_u64, |all, byte| all << 8 | u64::from(*byte));
+            match element {
+                Element::Unsigned => decoder.integer(bits),
+                Element::Signed => decoder.integer((bits << unused).cast_signed() >> unused),
+                Element::Float(precision) => {
+                    decoder.float(from_bits(precision, bits), precision)?
+                }
+            }
+            Some(())
+        })
+    }
+
+    fn quote(&mut self, content: &[u8]) -> Option<()> {
+        str::from_utf8(content).ok()?;
+        quote(content, &mut self.out);
+        Some(())
+    }
+
+    fn integer(&mut self, number: impl itoa::Integer) {
+        self.out
+            .extend_from_slice(itoa::Buffer::new().format(number).as_bytes());
+    }
+
+    fn float(&mut self, number: f64, shown_as: Precision) -> Option<()> {
+        number
+            .is_finite()
+            .then(|| shown_as.write(number, &mut self.out))
     }
 }
 
-fn float(number: impl Into<f64> + Copy + std::fmt::Debug) -> Option<Value> {
-    number.into().is_finite().then(|| Value::float(number))
+fn from_bits(precision: Precision, bits: u64) -> f64 {
+    match precision {
+        Precision::Fp16 => half(bits).into(),
+        Precision::Bf16 => f32::from_bits((bits << 16) as u32).into(),
+        Precision::Fp32 => f32::from_bits(bits as u32).into(),
+        Precision::Fp64 => f64::from_bits(bits),
+    }
 }
 
 /// Converts a 16-bit float.
 fn half(bits: u64) -> f32 {
-    let (exponent, fraction) = ((bits >> 10) as i32 % 32, (bits % 1024) as f32);
+    let exponent = (bits >> 10) as i32 % 32;
+    let fraction = (bits % 1024) as f32;
     let magnitude = match exponent {
         0 => fraction * 2f32.powi(-24),
         31 => f32::INFINITY,
@@ -151,17 +202,14 @@ mod tests {
                 "[[257,65535],[-2]]",
             ),
             (
-                b"\x82\xd8\x55\x44\xcd\xcc\xcc\x3d\xd8\x54\x42\x00\x3e",
-                "[[0.1],[1.5]]",
+                b"\x82\xd8\x55\x44\xcd\xcc\xcc\x3d\xd8\x54\x42\x9a\x42",
+                "[[0.1],[3.3]]",
             ),
-            (b"\xda\x00\x01\x00\x00\x42\xc0\x3f", "[1.5]"),
+            (b"\xda\x00\x01\x00\x00\x42\xcd\x3d", "[0.1]"),
         ];
         for (bytes, text) in cases {
-            assert_eq!(
-                decode(bytes).map(|value| value.to_text()),
-                Some(text.into())
-            );
-            assert!((0..bytes.len()).all(|length| decode(&bytes[..length]).is_none()));
+            assert_eq!(to_text(bytes), Some(text.into()));
+            assert!((0..bytes.len()).all(|length| to_text(&bytes[..length]).is_none()));
         }
     }
 }

@@ -1,18 +1,16 @@
-//! A parsed JSON value. Its members keep their order, and its size and depth are limited while it is read.
+//! A JSON value as a tree, for patches and comparisons. Its members keep their order.
 
 use super::failure::Failure;
+use super::float;
+use super::scan::children;
+use super::text::canonical;
 use indexmap::IndexMap;
-use serde::de::{self, DeserializeSeed, MapAccess, SeqAccess, Visitor};
 use smallvec::SmallVec;
 use std::borrow::Cow;
-use std::cell::Cell;
-use std::fmt;
 use tandem_merge::Number;
 use tandem_proto::number::parse_i64;
 
-/// Most objects and arrays around a value, as in Redis.
-pub(super) const DEPTH_MAX: usize = 127;
-/// Most elements that store one document.
+/// Most values in a tree, which takes many times the memory of its text.
 pub(super) const CELLS_MAX: usize = 2_000_000;
 
 /// The type of a value.
@@ -41,21 +39,53 @@ impl Shape {
 }
 
 /// A value. Two are equal if they have the same members in any order; an integer never equals a float.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone)]
 pub(crate) enum Value {
-    /// The text of anything but an array or object, in the one form that this module writes.
+    /// The canonical text of anything but an array or object.
     Scalar(SmallVec<[u8; 16]>),
     Array(Vec<Value>),
     Object(Box<IndexMap<String, Value>>),
 }
 
+impl PartialEq for Value {
+    fn eq(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Scalar(one), Self::Scalar(other)) => is_same_head(one, other),
+            (Self::Array(one), Self::Array(other)) => one == other,
+            (Self::Object(one), Self::Object(other)) => one == other,
+            _ => false,
+        }
+    }
+}
+
+/// Whether two scalars or opening brackets are equal. A float can have several spellings.
+pub(super) fn is_same_head(one: &[u8], other: &[u8]) -> bool {
+    one == other || float::read(one).is_some_and(|one| Some(one) == float::read(other))
+}
+
 impl Value {
     pub(crate) fn parse(text: &[u8]) -> Result<Self, Failure> {
-        let mut input = serde_json::Deserializer::from_slice(text);
-        let value = Parser(&Cell::new(CELLS_MAX)).deserialize(&mut input);
-        value
-            .and_then(|value| input.end().map(|()| value))
-            .map_err(Failure::new)
+        let mut values_left = CELLS_MAX;
+        let value = Self::build(&canonical(text, None)?.bytes, &mut values_left);
+        value.ok_or_else(|| Failure::new(too_many_values()))
+    }
+
+    fn build(text: &[u8], values_left: &mut usize) -> Option<Self> {
+        *values_left = values_left.checked_sub(1)?;
+        Some(match Shape::of(text) {
+            Shape::Array => {
+                let values = children(text).map(|(_, text)| Self::build(text, values_left));
+                Self::Array(values.collect::<Option<_>>()?)
+            }
+            Shape::Object => {
+                let members = children(text).map(|(name, text)| {
+                    let name = String::from_utf8_lossy(&unquote(name)).into_owned();
+                    Some((name, Self::build(text, values_left)?))
+                });
+                Self::Object(Box::new(members.collect::<Option<_>>()?))
+            }
+            _ => Self::scalar(text),
+        })
     }
 
     pub(super) fn scalar(text: impl AsRef<[u8]>) -> Self {
@@ -66,11 +96,6 @@ impl Value {
         let mut quoted = Vec::with_capacity(text.len() + 2);
         quote(text.as_bytes(), &mut quoted);
         Self::Scalar(quoted.into())
-    }
-
-    /// Returns a float, with the fewest digits that identify it and with a point or an exponent.
-    pub(super) fn float(number: impl fmt::Debug) -> Self {
-        Self::scalar(format!("{number:?}"))
     }
 
     /// Returns the text of a scalar, and the opening bracket of anything else.
@@ -127,25 +152,6 @@ impl Value {
             }
         }
     }
-
-    fn sort_members(&mut self) {
-        match self {
-            Self::Scalar(_) => {}
-            Self::Array(values) => values.iter_mut().for_each(Self::sort_members),
-            Self::Object(members) => {
-                members.sort_unstable_keys();
-                members.values_mut().for_each(Self::sort_members);
-            }
-        }
-    }
-}
-
-/// Returns a form of a JSON text that does not depend on the order of members, or on how a server prints strings and
-/// floats. Returns `None` if the text is no valid document.
-pub fn normalized_json(text: &[u8]) -> Option<Vec<u8>> {
-    let mut value = Value::parse(text).ok()?;
-    value.sort_members();
-    Some(value.to_text())
 }
 
 /// Appends UTF-8 as a JSON string.
@@ -176,8 +182,9 @@ pub(super) fn unquote(text: &[u8]) -> Cow<'_, [u8]> {
 
 /// Returns the value of a JSON number. An integer beyond 63 bits becomes a float.
 pub(super) fn number(text: &[u8]) -> Option<Number> {
-    let float = || str::from_utf8(text).ok()?.parse().ok().map(Number::Float);
-    (Shape::of(text) == Shape::Number).then(|| parse_i64(text).map(Number::Int).or_else(float))?
+    parse_i64(text)
+        .map(Number::Int)
+        .or_else(|| float::nearest(text).map(Number::Float))
 }
 
 /// Returns the name that `JSON.TYPE` gives to the value that begins with this text.
@@ -193,73 +200,6 @@ pub(super) fn type_name(text: &[u8]) -> &'static str {
     }
 }
 
-/// Reads a value, and counts down the number of values that are still allowed.
-#[derive(Clone, Copy)]
-struct Parser<'c>(&'c Cell<usize>);
-
-impl<'de> DeserializeSeed<'de> for Parser<'_> {
-    type Value = Value;
-
-    fn deserialize<D: de::Deserializer<'de>>(self, input: D) -> Result<Value, D::Error> {
-        let left = self.0.get().checked_sub(1);
-        self.0
-            .set(left.ok_or_else(|| de::Error::custom(too_many_values()))?);
-        input.deserialize_any(self)
-    }
-}
-
 pub(super) fn too_many_values() -> String {
     format!("a document can have at most {CELLS_MAX} values; split it into several keys")
-}
-
-fn integer(number: impl itoa::Integer) -> Value {
-    Value::scalar(itoa::Buffer::new().format(number))
-}
-
-impl<'de> Visitor<'de> for Parser<'_> {
-    type Value = Value;
-
-    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a JSON value")
-    }
-
-    fn visit_unit<E>(self) -> Result<Value, E> {
-        Ok(Value::scalar("null"))
-    }
-
-    fn visit_bool<E>(self, value: bool) -> Result<Value, E> {
-        Ok(Value::scalar(if value { "true" } else { "false" }))
-    }
-
-    fn visit_i64<E>(self, value: i64) -> Result<Value, E> {
-        Ok(integer(value))
-    }
-
-    fn visit_u64<E>(self, value: u64) -> Result<Value, E> {
-        Ok(integer(value))
-    }
-
-    fn visit_f64<E>(self, value: f64) -> Result<Value, E> {
-        Ok(Value::float(value))
-    }
-
-    fn visit_str<E>(self, value: &str) -> Result<Value, E> {
-        Ok(Value::string(value))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut input: A) -> Result<Value, A::Error> {
-        let mut values = Vec::new();
-        while let Some(value) = input.next_element_seed(self)? {
-            values.push(value);
-        }
-        Ok(Value::Array(values))
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut input: A) -> Result<Value, A::Error> {
-        let mut members = IndexMap::new();
-        while let Some(name) = input.next_key()? {
-            members.insert(name, input.next_value_seed(self)?);
-        }
-        Ok(Value::Object(members.into()))
-    }
 }
