@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_execute::is_same_json;
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure};
 use tandem_operator_core::tools::compare::{Comparison, KEYS_MAX, ROUND_PAUSE, SHOWN_MAX, Side};
 use tandem_operator_core::view;
@@ -37,6 +38,7 @@ pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
             here: Side(&mut here, database),
             there: Side(&mut there, other_database),
             timeout,
+            is_same_document: Some(is_same_json),
         };
         return comparison.run().await;
     }

@@ -1,6 +1,8 @@
 //! Finds the keys whose type, value or expiry time differs between two servers.
 
 use anyhow::{Result, bail};
+use tandem_execute::is_same_json;
+use tandem_merge::Kind;
 
 use super::late::LateEntries;
 use super::part::Digest;
@@ -95,20 +97,55 @@ pub(crate) async fn differences(
     let mut found = Vec::new();
     for keys in keys.chunks(there.pace.keys()) {
         let (ours, theirs) = tokio::try_join!(summaries(here, keys), summaries(there, keys))?;
+        let mut documents = Vec::new();
         for ((key, ours), theirs) in keys.iter().zip(ours).zip(theirs) {
             let difference = match (ours, theirs) {
                 (Err(reason), _) | (_, Err(reason)) => Some(Difference::Unreadable(reason)),
+                (Ok(ours), Ok(theirs)) if ours.differs_only_in_json(&theirs, tolerance_ms) => {
+                    documents.push((key.as_slice(), ours.bytes.max(theirs.bytes)));
+                    None
+                }
                 (Ok(ours), Ok(theirs)) => ours.difference(&theirs, tolerance_ms, now_ms()),
             };
             found.extend(difference.map(|how| (key.clone(), how)));
+        }
+        found.extend(different_documents(here, there, &documents).await?);
+    }
+    Ok(found)
+}
+
+/// Reads documents, given with their sizes, side by side. A digest cannot allow for floats that Redis has rounded.
+async fn different_documents(
+    here: &mut Remote,
+    there: &mut Remote,
+    documents: &[(&[u8], usize)],
+) -> Result<Vec<(Bytes, Difference)>> {
+    let bytes_max = documents
+        .iter()
+        .map(|(_, bytes)| *bytes)
+        .fold(1, usize::max);
+    let mut found = Vec::new();
+    for documents in documents.chunks((there.pace.round_bytes() / bytes_max).max(1)) {
+        let mut request = Request::default();
+        for (key, _) in documents {
+            request.push(&[b"JSON.GET", *key]);
+        }
+        let (ours, theirs) = tokio::try_join!(here.send(&request), there.send(&request))?;
+        for (((key, _), ours), theirs) in documents.iter().zip(ours).zip(theirs) {
+            let texts = ours.as_bytes().zip(theirs.as_bytes());
+            if !texts.is_some_and(|(ours, theirs)| is_same_json(ours, theirs)) {
+                found.push((key.to_vec(), Difference::Different));
+            }
         }
     }
     Ok(found)
 }
 
 struct Summary {
-    kind: Option<tandem_merge::Kind>,
+    kind: Option<Kind>,
     digest: u128,
+    /// Size of the replies.
+    bytes: usize,
     omitted: Option<u128>,
     late: Vec<LateEntries>,
     /// `i64::MAX` for a key that does not expire.
@@ -116,6 +153,16 @@ struct Summary {
 }
 
 impl Summary {
+    fn expires_with(&self, there: &Self, tolerance_ms: i64) -> bool {
+        (self.expires_at_ms - there.expires_at_ms).abs() <= tolerance_ms
+    }
+
+    fn differs_only_in_json(&self, there: &Self, tolerance_ms: i64) -> bool {
+        [self.kind, there.kind] == [Some(Kind::Json); 2]
+            && self.digest != there.digest
+            && self.expires_with(there, tolerance_ms)
+    }
+
     fn difference(&self, there: &Self, tolerance_ms: i64, now_ms: i64) -> Option<Difference> {
         let is_lasting = |one: &Self| one.expires_at_ms > now_ms + EXPIRY_TOLERANCE_MS;
         match (self.kind, there.kind) {
@@ -124,7 +171,7 @@ impl Summary {
             (_, None) => is_lasting(self).then_some(Difference::OnlyHere),
             _ => {
                 let is_equal = (self.kind, self.digest) == (there.kind, there.digest)
-                    && (self.expires_at_ms - there.expires_at_ms).abs() <= tolerance_ms;
+                    && self.expires_with(there, tolerance_ms);
                 if is_equal && self.late != there.late {
                     Some(Difference::LateEntries)
                 } else if is_equal {
@@ -152,6 +199,7 @@ async fn summaries(remote: &mut Remote, keys: &[Bytes]) -> Result<Vec<Result<Sum
         let summary = Summary {
             kind: reading.kind,
             digest: digest.finish(),
+            bytes: reading.bytes,
             omitted: reading.omitted.map(Digest::finish),
             late: reading.late,
             expires_at_ms: reading.expires_at_ms.unwrap_or(i64::MAX),

@@ -42,6 +42,20 @@ pub struct Comparison<'c> {
     pub there: Side<'c>,
     /// Longest wait for a server that is behind.
     pub timeout: Duration,
+    /// Compares the documents of servers without a common write, which may have got them by way of Redis.
+    pub is_same_document: Option<DocumentTest>,
+}
+
+/// Decides whether two JSON texts count as the same document.
+pub type DocumentTest = fn(&[u8], &[u8]) -> bool;
+
+/// A document or filter as clients read it.
+#[derive(PartialEq)]
+struct Content {
+    is_document: bool,
+    /// The text of a document, or the dump of a filter.
+    value: Value,
+    expiry: Value,
 }
 
 /// Keys with their digest on each side, if they exist there.
@@ -57,11 +71,14 @@ impl Comparison<'_> {
         );
         let numbers = (self.here.1, self.there.1);
         (self.here.1, self.there.1) = (stored(&here, numbers.0), stored(&there, numbers.1));
+        if have_common_origin(&self.here.vector(here), &self.there.vector(there)) {
+            self.is_same_document = None;
+        }
         let mut is_connected = true;
         let (mut suspects, mut count) = (Vec::new(), 0);
         for slice in self.unequal_slices(&mut is_connected).await? {
             let mut keys = self.unequal_keys(slice).await?;
-            self.drop_equal_by_dump(&mut keys, numbers).await?;
+            self.drop_equal_for_clients(&mut keys, numbers).await?;
             count += keys.len();
             ensure!(
                 count < KEYS_MAX,
@@ -149,21 +166,35 @@ impl Comparison<'_> {
     }
 
     /// Removes the documents and filters that are equal for clients. Their digests also depend on the order of writes.
-    async fn drop_equal_by_dump(
+    async fn drop_equal_for_clients(
         &mut self,
         keys: &mut Differences,
         numbers: (u32, u32),
     ) -> Result<()> {
         for (key, digests) in std::mem::take(keys) {
             if digests.iter().all(Option::is_some)
-                && let Some(dump) = self.here.module_dump(numbers.0, &key).await?
-                && self.there.module_dump(numbers.1, &key).await? == Some(dump)
+                && let Some(here) = self.here.content(numbers.0, &key).await?
+                && let Some(there) = self.there.content(numbers.1, &key).await?
+                && self.is_same(&here, &there)
             {
                 continue;
             }
             keys.insert(key, digests);
         }
         Ok(())
+    }
+
+    fn is_same(&self, here: &Content, there: &Content) -> bool {
+        match (
+            self.is_same_document,
+            here.value.as_bytes(),
+            there.value.as_bytes(),
+        ) {
+            (Some(is_same), Some(ours), Some(theirs)) if here.is_document && there.is_document => {
+                here.expiry == there.expiry && is_same(ours, theirs)
+            }
+            _ => here == there,
+        }
     }
 
     /// Waits until each side has the records that the other has now. Returns false if that does not happen.
@@ -184,6 +215,14 @@ impl Comparison<'_> {
         ));
         Ok(false)
     }
+}
+
+fn have_common_origin(here: &[VvRow], there: &[VvRow]) -> bool {
+    here.iter().any(|ours| {
+        there
+            .iter()
+            .any(|theirs| ours.incarnation == theirs.incarnation)
+    })
 }
 
 /// Returns the stored number of the database that clients select as `number`.
@@ -216,8 +255,8 @@ impl Side<'_> {
             .collect())
     }
 
-    /// Returns the dump and the expiry of a document or filter in the database that clients select as `number`.
-    async fn module_dump(&mut self, number: u32, key: &[u8]) -> Result<Option<[Value; 2]>> {
+    /// Returns a document or filter in the database that clients select as `number`.
+    async fn content(&mut self, number: u32, key: &[u8]) -> Result<Option<Content>> {
         let mut ask = async |name: &str, argument: &[u8]| match self
             .0
             .call(&[name.as_bytes().to_vec(), argument.to_vec()], BULK_TIMEOUT)
@@ -226,16 +265,24 @@ impl Side<'_> {
             Err(Failure::Refused(_)) => Ok(None),
             reply => reply.map(Some),
         };
-        let is_module = |name: Value| matches!(name.as_str(), Some("ReJSON-RL" | "MBbloom--"));
         if ask("SELECT", number.to_string().as_bytes())
             .await?
             .is_none()
-            || !ask("TYPE", key).await?.is_some_and(is_module)
         {
             return Ok(None);
         }
-        let both = ask("DUMP", key).await?.zip(ask("PEXPIRETIME", key).await?);
-        Ok(both.map(<[Value; 2]>::from))
+        let is_document = match ask("TYPE", key).await?.as_ref().and_then(Value::as_str) {
+            Some("ReJSON-RL") => true,
+            Some("MBbloom--") => false,
+            _ => return Ok(None),
+        };
+        let value = ask(if is_document { "JSON.GET" } else { "DUMP" }, key).await?;
+        let both = value.zip(ask("PEXPIRETIME", key).await?);
+        Ok(both.map(|(value, expiry)| Content {
+            is_document,
+            value,
+            expiry,
+        }))
     }
 
     /// Returns the records that the other side has to receive. A read-only copy sends none.

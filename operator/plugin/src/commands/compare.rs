@@ -49,6 +49,7 @@ pub(crate) async fn run(
             here: Side(&mut here.connection, one.terms.database),
             there: Side(&mut there.connection, one.terms.target),
             timeout: options.timeout,
+            is_same_document: None,
         };
         is_equal &= comparison
             .run()
