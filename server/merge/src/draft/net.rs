@@ -189,6 +189,7 @@ impl KeyEffects<'_, '_> {
             None => {}
         }
         self.write_cells();
+        self.write_loaded();
         pending.write_roster(key, self.origins, self.out);
         self.write_adds();
     }
@@ -287,7 +288,12 @@ impl KeyEffects<'_, '_> {
                 let cell = CellId::Element(kind, name);
                 let left = !pending.is_cleared && pending.swept & !kind.bit() == 0;
                 let base = pending.base.filter(|_| left);
-                let is_held = || base.is_some_and(|base| base.has_cell(&cell, self.origins));
+                // A document holds its packed values without cells of their own (rule 22).
+                let is_held = || {
+                    base.is_some_and(|base| {
+                        kind == Kind::Json || base.has_cell(&cell, self.origins)
+                    })
+                };
                 if !touched.replaced || (touched.put.is_none() && !is_held()) {
                     continue;
                 }
@@ -317,6 +323,18 @@ impl KeyEffects<'_, '_> {
                     }),
                 }
             }
+        }
+    }
+
+    /// Writes the remaining elements of a Bloom filter. It has no counters, and so needs no watermarks.
+    fn write_loaded(&mut self) {
+        for (name, value) in self.pending.loaded() {
+            self.out.push(&Effect::Put {
+                key: self.key,
+                cell: CellId::Element(Kind::Bloom, name),
+                value,
+                watermarks: Watermarks::default(),
+            });
         }
     }
 
