@@ -1,5 +1,6 @@
 //! Commands that change arrays.
 
+use super::expand::Expansion;
 use super::failure::{Failure, Result};
 use super::matches::{Call, answer, count, outermost};
 use super::packed::Packed;
@@ -7,7 +8,7 @@ use super::path::Path;
 use super::render::compact;
 use super::select::{from_end, select};
 use super::value::Shape;
-use crate::argument::integer;
+use crate::argument::{integer, is};
 use std::collections::BTreeSet;
 use tandem_proto::Reply;
 
@@ -77,12 +78,22 @@ fn nearest(index: i64, length: usize) -> usize {
     from_end(index, length).min(length as i64 - 1).max(0) as usize
 }
 
-/// `JSON.ARRPOP key [path [index]]`
+/// `JSON.ARRPOP key [FORMAT format] [path [index]]`
 pub(super) fn pop(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply<'_>) -> Result {
-    let (path, index) = (
-        Path::or_root(args.get(2))?,
-        args.get(3).map_or(Ok(-1), |text| integer(text))?,
-    );
+    let (expansion, rest) = match &args[2..] {
+        // With an index after it, `format` is the name of a member.
+        [option, name, rest @ ..] if is(option, "format") && integer(name).is_err() => {
+            (Expansion::parse(name, "strings", reply.protocol())?, rest)
+        }
+        rest => (None, rest),
+    };
+    let path = Path::or_root(rest.first())?;
+    let index = rest.get(1).map_or(Ok(-1), |text| integer(text))?;
+    if path.is_legacy && expansion.is_some() {
+        return Err(Failure::new(
+            "Legacy paths are supported only with FORMAT STRINGS; begin the path with $",
+        ));
+    }
     let popped = call.change_each(&path, Shape::Array, |edit, array| {
         let children = array.children();
         let Some(item) = children.at(nearest(index, children.len())) else {
@@ -92,9 +103,12 @@ pub(super) fn pop(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply
         edit.remove(&element)?;
         compact(edit.document, &element).map(Some)
     })?;
-    answer((&path, WANTED), popped, reply, |reply, text| match text {
-        Some(text) => reply.bulk(&text),
-        None => reply.null(),
+    answer((&path, WANTED), popped, reply, |reply, text| {
+        match (text, expansion) {
+            (Some(text), None) => reply.bulk(&text),
+            (Some(text), Some(expansion)) => expansion.write(&text, reply),
+            (None, _) => reply.null(),
+        }
     })
 }
 

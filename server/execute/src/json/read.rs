@@ -1,7 +1,7 @@
 //! Commands that read a document.
 
 use super::document::{Document, Node};
-use super::expand::write_number;
+use super::expand::{Expansion, write_number};
 use super::failure::{Failure, Result};
 use super::matches::count;
 use super::path::Path;
@@ -39,7 +39,34 @@ fn render(document: &Document<'_>, paths: &[Path<'_>], format: Format<'_>) -> Re
     Ok(renderer.out)
 }
 
-/// Checks the value of the option `FORMAT`, of which only the default exists here.
+/// Writes an array of matches for each path, in the types of RESP3.
+fn expand(
+    document: &Document<'_>,
+    paths: &[Path<'_>],
+    expansion: Expansion,
+    format: Format<'_>,
+    reply: &mut Reply<'_>,
+) -> Result {
+    let format = match expansion {
+        Expansion::Scalars => format,
+        Expansion::All => Format::default(),
+    };
+    let start = reply.written().len();
+    reply.array(paths.len());
+    for path in paths {
+        let nodes = select(document, path)?;
+        reply.array(nodes.len());
+        for node in &nodes {
+            let mut renderer = Renderer::new(document, format);
+            renderer.value(node)?;
+            check_size(reply.written().len() - start + renderer.out.len())?;
+            expansion.write(&renderer.out, reply);
+        }
+    }
+    Ok(())
+}
+
+/// Checks the option `FORMAT` of a write, which must name JSON text.
 pub(super) fn check_format(name: Option<&&[u8]>) -> Result {
     let is_text = name.is_some_and(|name| is(name, "string") || is(name, "json"));
     is_text
@@ -47,16 +74,21 @@ pub(super) fn check_format(name: Option<&&[u8]>) -> Result {
         .ok_or_else(|| Failure::new("only FORMAT STRING is supported"))
 }
 
-/// `JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [path ...]`
+/// `JSON.GET key [INDENT indent] [NEWLINE newline] [SPACE space] [FORMAT format] [path ...]`
 pub(super) fn get(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Result {
-    let (mut format, mut paths, mut rest) = (Format::default(), Vec::new(), args[2..].iter());
+    let mut format = Format::default();
+    let mut expansion = None;
+    let mut paths = Vec::new();
+    let mut rest = args[2..].iter();
     while let Some(word) = rest.next() {
         let mut value = || rest.next().copied().ok_or(Refusal::Arity("json.get"));
         match word {
             _ if is(word, "indent") => format.indent = value()?,
             _ if is(word, "newline") => format.newline = value()?,
             _ if is(word, "space") => format.space = value()?,
-            _ if is(word, "format") => check_format(rest.next())?,
+            _ if is(word, "format") => {
+                expansion = Expansion::parse(value()?, "string", reply.protocol())?;
+            }
             // Asks for characters beyond ASCII as they are, which is the only form here.
             _ if is(word, "noescape") => {}
             _ => paths.push(Path::parse(word)?),
@@ -65,9 +97,10 @@ pub(super) fn get(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> R
     if paths.is_empty() {
         paths.push(Path::or_root(None)?);
     }
-    match Document::open(draft, args[1])? {
-        Some(document) => reply.bulk(&render(&document, &paths, format)?),
-        None => reply.null(),
+    match (Document::open(draft, args[1])?, expansion) {
+        (Some(document), None) => reply.bulk(&render(&document, &paths, format)?),
+        (Some(document), Some(expansion)) => expand(&document, &paths, expansion, format, reply)?,
+        (None, _) => reply.null(),
     }
     Ok(())
 }

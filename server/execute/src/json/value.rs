@@ -1,4 +1,4 @@
-//! A JSON value as a tree, for patches and comparisons. Its members keep their order.
+//! A JSON value as a tree, for operands and comparisons. Its members keep their order.
 
 use super::failure::Failure;
 use super::float;
@@ -11,7 +11,7 @@ use tandem_merge::Number;
 use tandem_proto::number::parse_i64;
 
 /// Most values in a tree, which takes many times the memory of its text.
-pub(super) const CELLS_MAX: usize = 2_000_000;
+const VALUES_MAX: usize = 2_000_000;
 
 /// The type of a value.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -65,9 +65,13 @@ pub(super) fn is_same_head(one: &[u8], other: &[u8]) -> bool {
 
 impl Value {
     pub(crate) fn parse(text: &[u8]) -> Result<Self, Failure> {
-        let mut values_left = CELLS_MAX;
+        let mut values_left = VALUES_MAX;
         let value = Self::build(&canonical(text, None)?.bytes, &mut values_left);
-        value.ok_or_else(|| Failure::new(too_many_values()))
+        value.ok_or_else(|| {
+            Failure::new(format_args!(
+                "an operand can have at most {VALUES_MAX} values; use a smaller one"
+            ))
+        })
     }
 
     fn build(text: &[u8], values_left: &mut usize) -> Option<Self> {
@@ -198,8 +202,4 @@ pub(super) fn type_name(text: &[u8]) -> &'static str {
         Shape::Array => "array",
         Shape::Object => "object",
     }
-}
-
-pub(super) fn too_many_values() -> String {
-    format!("a document can have at most {CELLS_MAX} values; split it into several keys")
 }

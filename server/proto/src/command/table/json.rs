@@ -20,7 +20,7 @@ macro_rules! json_commands {
         JsonGet "json.get" -2 [READONLY] [at(1, Read)]
             Data ShowsData []
             "8.0.0" "O(P + N) for P values that the path visits, and N that are returned, written or removed"
-            "key [INDENT indent] [NEWLINE newline] [SPACE space] [path...]"
+            "key [INDENT indent] [NEWLINE newline] [SPACE space] [FORMAT format] [path...]"
             "Returns a document, or values in it, as JSON.",
         JsonMGet "json.mget" -3 [READONLY] [until(1, Read)]
             Data ShowsData []
@@ -95,7 +95,7 @@ macro_rules! json_commands {
         JsonArrPop "json.arrpop" -2 [WRITE] [at(1, Take)]
             Data ShowsData []
             "8.0.0" "O(P + N) for P values that the path visits, and N that are returned, written or removed"
-            "key [path [index]]"
+            "key [FORMAT format] [path [index]]"
             "Removes an element from arrays, and returns it.",
         JsonArrTrim "json.arrtrim" 5 [WRITE] [at(1, Take)]
             Data ShowsData []
