@@ -68,14 +68,6 @@ impl<'a> Document<'a> {
         Some(document::owners(name).next()?.prefix.to_vec())
     }
 
-    /// Whether the root has packed children. It loses them with its cell, which the next change writes again empty.
-    pub(super) fn has_packed_root(self) -> bool {
-        let body = self
-            .shown(ROOT)
-            .map(|root| Content::decode(root.value).body);
-        body.is_some_and(|body| !matches!(body, b"{}" | b"[]"))
-    }
-
     /// Returns the reason why a cell is hidden, or all cells with a prefix.
     pub(super) fn cause(self, name: &[u8]) -> Option<Cause<'a>> {
         let mut has_packed_children = true;
@@ -84,7 +76,7 @@ impl<'a> Document<'a> {
                 return Some(Cause::Removed);
             }
             match self.broken_link(&owner) {
-                None => has_packed_children = owner.outer != TOP || self.has_packed_root(),
+                None => has_packed_children = true,
                 Some(Cause::Removed) if self.root_prefix().as_deref() == Some(owner.prefix) => {
                     has_packed_children = false;
                 }

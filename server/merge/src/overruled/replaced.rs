@@ -169,8 +169,7 @@ impl Replaced {
             return;
         };
         let is_removed = merged.shown(ROOT).is_none();
-        let stays = merged.root_prefix().map_or(is_removed, |it| it == prefix);
-        if stays && !merged.has_packed_root() {
+        if is_removed && merged.root_prefix().is_none_or(|it| it == prefix) {
             self.emptied.push(prefix);
         } else {
             self.add_if_broken(prefix, merged);
