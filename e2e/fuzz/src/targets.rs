@@ -1,7 +1,7 @@
 //! The list of targets, and the check that applies to all of them.
 
 mod archive;
-mod calls;
+mod captures;
 mod config;
 mod foreign;
 mod link;
@@ -56,7 +56,7 @@ pub const TARGETS: &[Target] = &[
     ),
     Target::new("cjson", lua::check_cjson, lua::cjson_seeds),
     Target::new("cmsgpack", lua::check_cmsgpack, lua::cmsgpack_seeds),
-    Target::new("calls", calls::check, calls::seeds),
+    Target::new("captures", captures::check, captures::seeds),
 ];
 
 impl Target {

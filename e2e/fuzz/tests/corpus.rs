@@ -49,12 +49,12 @@ fn saved_inputs_reveal_no_fault() {
 }
 
 #[test]
-fn rewritten_tail_calls_change_no_result_of_a_random_script() {
-    let target = TARGETS.iter().find(|target| target.name == "calls");
+fn a_random_library_without_state_repeats_its_result() {
+    let target = TARGETS.iter().find(|target| target.name == "captures");
     let target = target.expect("a target");
-    for seed in 0..500 {
+    for seed in 0..3000 {
         let mut random = fastrand::Rng::with_seed(seed);
-        let letters: String = (0..40).map(|_| random.lowercase()).collect();
+        let letters: String = (0..=seed % 6).map(|_| random.lowercase()).collect();
         assert!(target.run(letters.as_bytes()), "{letters}");
     }
 }

@@ -63,6 +63,8 @@ order! {
     /// The keys of a stripe. A thread may hold many, and takes them by database and then by stripe. Commands and
     /// scripts run under them, so every lock that a command may need is further down.
     Stripe,
+    /// The state of a library of functions. Held while one of them runs.
+    Library,
     /// The published messages that have arrived over links. Held while one is delivered.
     SeenMessages,
     /// The phase of a `FAILOVER`.

@@ -28,14 +28,27 @@ impl LogLevel {
     }
 }
 
+/// The answer to `redis.acl_check_cmd`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Permission {
+    /// The user may run the command.
+    Granted,
+    /// The user may not run it.
+    Denied,
+    /// There is no such command or subcommand.
+    UnknownCommand,
+    /// The number of arguments is wrong.
+    WrongArity,
+}
+
 /// Runs the commands of a script.
 pub trait Host {
     /// Runs a command and appends its reply, which may be an error. Returns false, without a reply, if the script must
     /// stop.
     fn call(&mut self, args: &[&[u8]], protocol: Protocol, reply: &mut Vec<u8>) -> bool;
 
-    /// Whether the user may run a command; `None` if the command or its arity is invalid.
-    fn allows(&self, args: &[&[u8]]) -> Option<bool>;
+    /// Checks whether the user may run a command.
+    fn permission(&self, args: &[&[u8]]) -> Permission;
 
     /// Writes a line to the server's log.
     fn log(&mut self, level: LogLevel, text: &[u8]);

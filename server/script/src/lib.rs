@@ -6,10 +6,11 @@
 //! FCALL name ─ Library┘         │                    └─ cjson, cmsgpack, bit, struct   Lua values ◀┘
 //!                               └─▶ RESP reply
 //! ```
-//! A [`Machine`] belongs to one thread. Its global tables are read-only, so scripts cannot affect each other. Time,
+//! A [`Machine`] runs one script at a time. Its global tables are read-only, so scripts cannot affect each other. Time,
 //! randomness and commands come in through [`Host`] and the arguments of [`Machine::new`].
 
-mod calls;
+mod captures;
+mod decimal;
 mod flags;
 mod host;
 mod json_settings;
@@ -24,7 +25,7 @@ mod script;
 mod state;
 
 pub use flags::ScriptFlags;
-pub use host::{Host, LogLevel};
+pub use host::{Host, LogLevel, Permission};
 pub use library::{Function, Library, LibraryError};
 pub use machine::{Ended, Inputs, Machine, STACK_BYTES};
 pub use script::{Digest, Script, digest};

@@ -31,6 +31,8 @@ pub struct Library {
     pub digest: Digest,
     /// Functions in the order of registration.
     pub functions: Vec<Function>,
+    /// Whether a call may change the variables of the library. If so, all calls must use the same machine.
+    pub has_state: bool,
 }
 
 impl Library {
@@ -41,6 +43,7 @@ impl Library {
             code: code.to_vec(),
             digest: digest(code),
             functions: Vec::new(),
+            has_state: false,
         })
     }
 }

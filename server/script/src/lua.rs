@@ -6,6 +6,7 @@
 //! - Tables are accessed without their metatables, and keys are checked first.
 //! - The allocator refuses memory only while Lua code runs. Rust code checks the limit itself (`heap.rs`).
 //! - A [`Native`] returns its error, which is raised after its frame has ended.
+//! - The few functions in `primitives.rs` may raise errors, because they have nothing to drop.
 //!
 //! A [`Value`] borrows a slot of the stack. Each method of a [`Stack`] pops only what was pushed while it ran, and
 //! lends such values only to a closure, so no value outlives its slot. It finds them by counting, which is why
@@ -24,6 +25,7 @@ mod code;
 mod error;
 mod heap;
 mod native;
+mod primitives;
 mod stack;
 mod value;
 
@@ -48,7 +50,7 @@ const UNPROTECTED_MESSAGES: [&str; 3] = [
     "cannot resume non-suspended coroutine",
 ];
 
-/// An interpreter with the libraries `base`, `table`, `string`, `math` and `os`.
+/// An interpreter with the libraries `base`, `table`, `string`, `math`, `os` and `debug`.
 pub(crate) struct Lua {
     thread: NonNull<ffi::lua_State>,
     /// Lua holds a pointer to it, which a `Box` would not allow.
@@ -67,6 +69,7 @@ impl Lua {
             ffi::luaopen_string,
             ffi::luaopen_math,
             ffi::luaopen_os,
+            ffi::luaopen_debug,
         ] {
             // SAFETY: the stack is empty, and these functions fail only for lack of memory.
             unsafe {
@@ -79,6 +82,7 @@ impl Lua {
         unsafe {
             ffi::lua_pushnil(thread.as_ptr());
             ffi::lua_setfield(thread.as_ptr(), ffi::LUA_GLOBALSINDEX, c"newproxy".as_ptr());
+            primitives::install(thread.as_ptr());
         }
         let mut lua = Self { thread, heap };
         lua.enter(|stack| {
@@ -137,6 +141,15 @@ impl Lua {
     pub(crate) fn poll_regularly(&mut self) {
         // SAFETY: the thread is alive.
         unsafe { native::poll_every(self.thread.as_ptr(), native::POLL_INSTRUCTIONS) };
+    }
+
+    /// Runs `work`, whose Lua code does not check whether it must stop.
+    pub(crate) fn without_polling<T>(&mut self, work: impl FnOnce(&mut Self) -> T) -> T {
+        // SAFETY: the thread is alive.
+        unsafe { ffi::lua_sethook(self.thread.as_ptr(), None, 0, 0) };
+        let result = work(self);
+        self.poll_regularly();
+        result
     }
 
     /// Returns the memory use, including garbage.

@@ -1,8 +1,9 @@
-//! One Lua interpreter with its sandbox and its compiled code, for one thread.
+//! One Lua interpreter with its sandbox and its compiled code.
 
 mod call;
 mod native;
 mod sandbox;
+mod variables;
 
 pub use sandbox::Inputs;
 
@@ -16,6 +17,7 @@ use sandbox::{Entry, Sandbox};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use tandem_proto::{Protocol, Reply};
+use variables::Variables;
 
 /// Stack size that a thread needs to run scripts. Lua allows 200 nested calls from C, a level of `string.gsub`
 /// takes about 10 KiB, and the innermost one may match a long pattern or decode nested JSON.
@@ -25,7 +27,7 @@ pub const STACK_BYTES: usize = 16 << 20;
 const SCRIPTS_MAX: usize = 1000;
 /// Most loaded libraries in the cache.
 const LIBRARIES_MAX: usize = 1000;
-/// Memory use above which garbage is collected after a script.
+/// Garbage is collected after a script if there is this much more of it than live data.
 const MEMORY_BYTES_KEPT: usize = 16 << 20;
 
 /// How a run ended.
@@ -44,12 +46,22 @@ pub struct Machine {
     scripts: BTreeMap<Digest, Kept>,
     /// The digest and the functions of each library, by their names.
     libraries: BTreeMap<String, (Digest, BTreeMap<String, Kept>)>,
+    /// Memory use after the last collection.
+    live_bytes: usize,
+    /// The settings of `cjson`, while the state of a library is saved.
+    saved: Option<JsonSettings>,
 }
+
+// SAFETY: Lua keeps nothing per thread. All clones of each `Rc`, and all pointers to the interpreter, are inside the
+// machine, and no method returns one. The callback of the caller is `Send`.
+#[expect(unsafe_code, reason = "Lua is a C library")]
+unsafe impl Send for Machine {}
 
 struct Runner {
     lua: Lua,
     state: Rc<State>,
     sandbox: Sandbox,
+    variables: Variables,
 }
 
 impl std::fmt::Debug for Machine {
@@ -72,7 +84,7 @@ impl Machine {
         version: &str,
         seed: u64,
         bytes_max: usize,
-        must_stop: impl Fn() -> bool + 'static,
+        must_stop: impl Fn() -> bool + Send + 'static,
     ) -> Result<Self, String> {
         let state = State::new(version, seed, bytes_max, must_stop);
         Self::open(Rc::new(state)).map_err(|error| error.to_string())
@@ -80,6 +92,7 @@ impl Machine {
 
     fn open(state: Rc<State>) -> lua::Result<Self> {
         let mut lua = Lua::new(Rc::clone(&state))?;
+        let variables = Variables::build(&mut lua)?;
         let sandbox = Sandbox::build(&mut lua)?;
         lua.poll_regularly();
         Ok(Self {
@@ -87,9 +100,12 @@ impl Machine {
                 lua,
                 state,
                 sandbox,
+                variables,
             },
             scripts: BTreeMap::new(),
             libraries: BTreeMap::new(),
+            live_bytes: 0,
+            saved: None,
         })
     }
 
@@ -97,10 +113,11 @@ impl Machine {
     /// interpreter, so that they cannot starve later scripts. They are compiled again when they are called.
     fn release_memory(&mut self) {
         let half = self.runner.state.bytes_max / 2;
-        if self.used_bytes() <= MEMORY_BYTES_KEPT.min(half) {
+        if self.used_bytes() <= (MEMORY_BYTES_KEPT + 2 * self.live_bytes).min(half) {
             return;
         }
         self.runner.lua.collect();
+        self.live_bytes = self.used_bytes();
         // If this fails, it is tried again after the next script.
         if self.used_bytes() > half
             && let Ok(fresh) = Self::open(Rc::clone(&self.runner.state))
@@ -158,9 +175,42 @@ impl Machine {
             name: &script.digest,
             is_function: false,
         };
+        self.runner.state.json.set(JsonSettings::default());
         let ended = self.runner.run(entry, inputs, host, reply);
         self.release_memory();
         ended
+    }
+
+    fn ensure_loaded(&mut self, library: &Library) -> Result<(), LibraryError> {
+        let loaded = self.libraries.get(&library.name);
+        if loaded.is_none_or(|(digest, _)| *digest != library.digest) {
+            self.load(&library.code)?;
+        }
+        Ok(())
+    }
+
+    /// Saves the variables that a function can change. If the [`Self::call`] that follows is stopped, it restores them.
+    /// Returns the number of values, or `None` if they could not be saved.
+    pub fn save_state(&mut self, library: &Library, name: &str) -> Option<usize> {
+        self.ensure_loaded(library).ok()?;
+        let body = self.libraries.get(&library.name)?.1.get(name)?;
+        self.saved = Some(self.runner.state.json.get());
+        let count = self.runner.variables.save(&mut self.runner.lua, body);
+        usize::try_from(count.ok()?).ok()
+    }
+
+    /// Restores the saved state if the call was stopped, and releases it.
+    fn settle_state(&mut self, ended: Ended) -> lua::Result {
+        let Some(json) = self.saved.take() else {
+            return Ok(());
+        };
+        let runner = &mut self.runner;
+        let mut restored = Ok(());
+        if ended == Ended::Stopped {
+            runner.state.json.set(json);
+            restored = runner.variables.restore(&mut runner.lua);
+        }
+        runner.variables.forget(&mut runner.lua).and(restored)
     }
 
     /// Runs a function, after loading its library if necessary.
@@ -172,10 +222,10 @@ impl Machine {
         host: &mut dyn Host,
         reply: &mut Reply<'_>,
     ) -> Ended {
-        let loaded = self.libraries.get(&library.name);
-        if loaded.is_none_or(|(digest, _)| *digest != library.digest)
-            && let Err(error) = self.load(&library.code)
-        {
+        if let Err(error) = self.ensure_loaded(library) {
+            if (self.runner.state.must_stop)() {
+                return Ended::Stopped;
+            }
             reply.error_display(format_args!("ERR {error}"));
             return Ended::Done;
         }
@@ -189,7 +239,16 @@ impl Machine {
             name: name.as_bytes(),
             is_function: true,
         };
+        if !library.has_state {
+            self.runner.state.json.set(JsonSettings::default());
+        }
         let ended = self.runner.run(entry, inputs, host, reply);
+        // A library starts again rather than with half of its state.
+        if self.settle_state(ended).is_err()
+            && let Some((_, callbacks)) = self.libraries.remove(&library.name)
+        {
+            self.runner.release(callbacks);
+        }
         self.release_memory();
         ended
     }
@@ -205,17 +264,19 @@ impl Machine {
             lua,
             state,
             sandbox,
+            variables,
         } = &mut self.runner;
         let body = lua.enter(|stack| stack.compile(code(text), c"@user_function"));
         let body = body.map_err(|error| LibraryError::Compile(error.to_string()))?;
         let mut ran = sandbox.begin_loading(lua, &body);
-        lua.enter(|stack| stack.release(body));
         if state.is_stopped.replace(false) {
             ran = Err(lua::Error::new("ERR FUNCTION LOAD timeout"));
         }
         lua.poll_regularly();
         let mut callbacks = BTreeMap::new();
         let functions = sandbox.end_loading(lua, &mut callbacks);
+        library.has_state = variables.can_change(lua, &body, callbacks.values());
+        lua.enter(|stack| stack.release(body));
         library.functions = match ran.and(functions) {
             Ok(functions) if functions.is_empty() => return Err(LibraryError::NoFunctions),
             Ok(functions) => functions,
@@ -250,10 +311,10 @@ impl Runner {
             lua,
             state,
             sandbox,
+            ..
         } = self;
         let start = reply.written().len();
         state.protocol.set(Protocol::Resp2);
-        state.json.set(JsonSettings::default());
         let ran = call::with_host(host, || sandbox.run(lua, entry, inputs, reply));
         for (level, line) in state.log.take() {
             host.log(level, &line);

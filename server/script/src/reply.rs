@@ -175,7 +175,9 @@ impl Output<'_, '_> {
     fn field(&mut self, name: &str, value: Value<'_>, depth: usize) -> Result<bool> {
         let text = String::from_utf8_lossy;
         match (value, name) {
-            (Value::String(message), "err") => self.reply.error(&text(message)),
+            (Value::String(message), "err") => self
+                .reply
+                .error(text(message).trim_end_matches(['\r', '\n'])),
             (Value::String(status), "ok") => self.reply.simple(&text(status)),
             (Value::Number(number), "double") => self.reply.double(number),
             (Value::String(digits), "big_number") => {

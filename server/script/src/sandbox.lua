@@ -3,23 +3,24 @@
 --
 -- Lua 5.1 has no read-only tables. A script gets an empty proxy instead, which forwards reads to the real table and
 -- rejects writes.
+--
+-- `protected` and `guarded` come from `lua/primitives.rs`. In the check of a guarded function, the script is level 3.
 
 local native = ...
 
 local lua = getfenv(1)
 local error, type, tostring, tonumber, select, next = error, type, tostring, tonumber, select, next
-local pcall, xpcall, setmetatable, getmetatable, rawset = pcall, xpcall, setmetatable, getmetatable, rawset
-local setfenv, loadstring, collectgarbage, unpack = setfenv, loadstring, collectgarbage, unpack
+local pcall, setmetatable, getmetatable = pcall, setmetatable, getmetatable
+local setfenv, loadstring, collectgarbage = setfenv, loadstring, collectgarbage
 local find, sub, gsub, lower = string.find, string.sub, string.gsub, string.lower
-local concat, insert, floor = table.concat, table.insert, math.floor
+local concat, floor = table.concat, math.floor
+local protected, guarded = protected, guarded
 
 -- Files and processes stay unreachable, even if a script obtains this table.
 lua.os = { clock = lua.os.clock }
-for _, name in next, { 'dofile', 'loadfile', 'print', 'io', 'debug', 'package', 'require', 'module' } do
+for _, name in next, { 'dofile', 'loadfile', 'print', 'debug', 'protected', 'guarded' } do
   lua[name] = nil
 end
-
-local protected = setmetatable({}, { __mode = 'k' })
 
 local readonly = 'Attempt to modify a readonly table'
 -- Functions such as rawset report no location. Assignments do.
@@ -37,7 +38,7 @@ local function protect(target)
     __metatable = locked,
   }
   local shown = setmetatable({}, meta)
-  protected[locked], protected[shown] = true, true
+  protected[locked], protected[shown] = true, target
   return shown, meta
 end
 
@@ -60,10 +61,12 @@ local function failure(text)
   if blank then
     code, message = sub(text, 2, blank - 1), sub(text, blank + 1)
   end
-  return { err = code .. ' ' .. gsub(message, '[\r\n]+$', '') }
+  return { err = code .. ' ' .. gsub(gsub(message, '^[\r\n]+', ''), '[\r\n]+$', '') }
 end
 
 local function fail(text) error(failure(text), 0) end
+
+local function is_text(value) return type(value) == 'string' or type(value) == 'number' end
 
 local function copy(module)
   local copied = {}
@@ -75,24 +78,12 @@ end
 
 local redis = {
   call = native.commands.call, pcall = native.commands.pcall, acl_check_cmd = native.commands.acl_check_cmd,
+  log = native.log, sha1hex = native.sha1hex, setresp = native.setresp, set_repl = native.set_repl,
   REDIS_VERSION = native.version,
   REDIS_VERSION_NUM = native.version_number,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
 }
-
-local function log(...)
-  if select('#', ...) < 2 then fail('redis.log() requires two arguments or more.') end
-  local level = tonumber((...))
-  if not level then fail('First argument must be a number (log level).') end
-  if not native.log(level, select(2, ...)) then fail('Invalid debug level.') end
-end
-redis.log = log
-
-function redis.sha1hex(...)
-  if select('#', ...) ~= 1 then fail('wrong number of arguments') end
-  return native.sha1hex(tostring((...)))
-end
 
 function redis.error_reply(...)
   local text = ...
@@ -108,22 +99,6 @@ function redis.status_reply(...)
     return failure('wrong number or type of arguments')
   end
   return { ok = text }
-end
-
-function redis.setresp(...)
-  if select('#', ...) ~= 1 then fail('redis.setresp() requires one argument.') end
-  if not native.setresp(tonumber((...)) or 0) then fail('RESP version must be 2 or 3.') end
-end
-
-function redis.set_repl(...)
-  if select('#', ...) ~= 1 then fail('redis.set_repl() requires two arguments.') end
-  local flags = tonumber((...)) or 0
-  if flags < 0 or flags > 3 or floor(flags) ~= flags then
-    fail('Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.')
-  end
-  if flags ~= redis.REPL_ALL then
-    fail('All writes of a script are replicated. Use REPL_ALL.')
-  end
 end
 
 function redis.replicate_commands() return true end
@@ -143,7 +118,7 @@ end
 -- Scripts of older versions expect a message where commands raise a table.
 local function message(is_done, ...)
   local reason = ...
-  if not is_done and type(reason) == 'table' and type(reason.err) == 'string' then
+  if not is_done and type(reason) == 'table' and is_text(reason.err) then
     return false, reason.err
   end
   return is_done, ...
@@ -152,44 +127,36 @@ end
 function globals.pcall(...) return message(pcall(...)) end
 
 -- The error that stops a script is raised in a hook. A handler would run there too, where nothing can stop it.
-function globals.xpcall(...)
-  local body, handler = ...
-  if type(handler) ~= 'function' then return xpcall(...) end
-  return xpcall(body, function(reason)
+globals.xpcall = guarded(lua.xpcall, function(_, handler)
+  if type(handler) ~= 'function' then return end
+  return function(reason)
     if native.is_stopped() then return reason end
     return handler(reason)
-  end)
-end
+  end
+end)
 
 -- Lua's library converts indexes to 32 bits and calculates with them unchecked. The comparisons below are false
 -- for NaN.
-local INDEX_MAX, RESULTS_MAX = 2 ^ 31 - 2, 8000
+local INDEX_MIN, INDEX_MAX, RESULTS_MAX = -2 ^ 31, 2 ^ 31 - 2, 8000
 
-function globals.unpack(...)
-  local list, first, last = ...
-  if (first or last) and type(list) == 'table' then
-    first, last = tonumber(first or 1), tonumber(last or #list)
-    if first and last then
-      if first - last >= 1 then return end
-      if not (last - first < RESULTS_MAX) then error('too many results to unpack', 2) end
-      if not (first >= -INDEX_MAX and last <= INDEX_MAX) then error('index out of range in unpack', 2) end
-    end
-  end
-  return unpack(...)
-end
+globals.unpack = guarded(lua.unpack, function(list, first, last)
+  if not (first or last) or type(list) ~= 'table' then return end
+  first, last = tonumber(first or 1), tonumber(last or #list)
+  if not (first and last) then return end
+  if first - last >= 1 then return 1, 0 end
+  if not (last - first < RESULTS_MAX) then error('too many results to unpack', 3) end
+  if not (first >= INDEX_MIN and last <= INDEX_MAX) then error('index out of range in unpack', 3) end
+end)
 
-function globals.setmetatable(...)
-  if protected[(...)] then refuse_change() end
-  return setmetatable(...)
+local function check_writable(target)
+  if protected[target] then refuse_change() end
 end
-
-function globals.rawset(...)
-  if protected[(...)] then refuse_change() end
-  return rawset(...)
-end
+globals.setmetatable = guarded(setmetatable, check_writable)
+globals.rawset = guarded(lua.rawset, check_writable)
 
 -- Binary chunks are rejected, because crafted bytecode can escape the sandbox.
 function globals.loadstring(text, ...)
+  if not is_text(text) then error("bad argument #1 to 'loadstring' (string expected, got " .. type(text) .. ')', 2) end
   if type(text) == 'string' and sub(text, 1, 1) == '\27' then
     return nil, 'attempt to load a binary chunk'
   end
@@ -197,9 +164,11 @@ function globals.loadstring(text, ...)
 end
 
 function globals.load(read, ...)
+  if type(read) ~= 'function' then error("bad argument #1 to 'load' (function expected, got " .. type(read) .. ')', 2) end
   local parts = {}
   while true do
-    local part = read()
+    local is_read, part = pcall(read)
+    if not is_read then return nil, part end
     if not part or part == '' then break end
     parts[#parts + 1] = part
   end
@@ -222,98 +191,85 @@ local function check_pattern(how, text, pattern, start)
   if type(text) == 'number' then text = tostring(text) end
   if type(text) ~= 'string' or type(pattern) ~= 'string' or (#text < 64 and #pattern < 8) then return end
   if how ~= PLAIN and #pattern > 5000 then
-    if find(pattern, '[%^%$%*%+%?%.%(%[%%%-]') then error('pattern too complex', 3) end
+    if find(pattern, '[%^%$%*%+%?%.%(%[%%%-]') then error('pattern too complex', 4) end
     if how == FIRST then how = PLAIN end
   end
   start = tonumber(start) or 1
   if start < 0 then start = #text + start + 1 end
   local skipped = start > #text and #text or start >= 1 and floor(start) - 1 or 0
   native.poll()
-  if not native.is_affordable(text, pattern, how, skipped) then error('pattern too complex', 3) end
+  if not native.is_affordable(text, pattern, how, skipped) then error('pattern too complex', 4) end
 end
 
-local match, gmatch = lua.string.match, lua.string.gmatch
-function lua.string.find(...)
-  local text, pattern, start, is_plain = ...
+local strings = lua.string
+strings.find = guarded(find, function(text, pattern, start, is_plain)
   check_pattern(is_plain and PLAIN or FIRST, text, pattern, start)
-  return find(...)
-end
-function lua.string.match(...) check_pattern(FIRST, ...) return match(...) end
-function lua.string.gmatch(...) local text, pattern = ... check_pattern(ALL, text, pattern) return gmatch(...) end
-function lua.string.gsub(...)
-  local text, pattern, replacement = ...
+end)
+strings.match = guarded(strings.match, function(text, pattern, start) check_pattern(FIRST, text, pattern, start) end)
+strings.gmatch = guarded(strings.gmatch, function(text, pattern) check_pattern(ALL, text, pattern) end)
+strings.gfind = strings.gmatch
+strings.gsub = guarded(gsub, function(text, pattern, replacement)
   check_pattern(ALL_ANCHORED, text, pattern)
   -- A reference to an empty capture takes time but no memory.
   if type(text) == 'string' and type(replacement) == 'string' and #replacement >= 64 then
-    if #text * select(2, gsub(replacement, '%%%d', '')) > 2 ^ 30 then error('pattern too complex', 2) end
+    if #text * select(2, gsub(replacement, '%%%d', '')) > 2 ^ 30 then error('pattern too complex', 3) end
   end
-  return gsub(...)
-end
-lua.string.gfind = lua.string.gmatch
+end)
 
 -- Repeating an empty string takes no memory, but could run for seconds without being stopped.
-local rep = lua.string.rep
-function lua.string.rep(...)
-  local text, count = ...
+strings.rep = guarded(strings.rep, function(text, count)
   count = tonumber(count)
-  if count then
-    if text == '' or count < 1 then return rep(text, 0) end
-    if not (count <= INDEX_MAX) then error('resulting string too large', 2) end
-  end
-  return rep(...)
-end
+  if not count then return end
+  if text == '' or count < 1 then return 0 end
+  if not (count <= INDEX_MAX) then error('resulting string too large', 3) end
+end)
 
 local tables = copy(lua.table)
-function tables.insert(...)
-  local list, position = ...
+tables.insert = guarded(tables.insert, function(list, position, _, _, count)
   if protected[list] then refuse_change() end
   -- All elements from the position on are moved, whether they exist or not.
-  position = select('#', ...) == 3 and tonumber(position)
+  position = count == 3 and tonumber(position)
   if position and not (position >= -RESULTS_MAX and position <= INDEX_MAX) then
-    error("bad argument #2 to 'insert' (position out of bounds)", 2)
+    error("bad argument #2 to 'insert' (position out of bounds)", 3)
   end
-  return insert(...)
-end
+end)
 
 -- A sort can be stopped only while it runs Lua code.
-local sort = lua.table.sort
 local function is_less(one, other) return one < other end
-function tables.sort(...)
-  local list, compare = ...
-  if compare ~= nil or type(list) ~= 'table' then return sort(...) end
+tables.sort = guarded(tables.sort, function(list, compare)
+  if compare ~= nil or type(list) ~= 'table' then return end
   native.poll()
-  return sort(list, #list > (type(list[1]) == 'string' and 100 or 100000) and is_less or nil)
-end
+  if #list > 100 and (#list > 100000 or type(list[1]) == 'string') then return is_less end
+end)
 
 local numbers = copy(lua.math)
-function numbers.random(...)
-  local count, low, high = select('#', ...), ...
-  local part = native.random()
-  if count == 0 then return part end
-  if count > 2 then error('wrong number of arguments', 2) end
-  if count == 1 then low, high = 1, low end
-  low, high = tonumber(low), tonumber(high)
-  if not low or not high then error("bad argument #1 to 'random' (number expected)", 2) end
-  low, high = floor(low), floor(high)
-  if low > high then error("bad argument #" .. count .. " to 'random' (interval is empty)", 2) end
-  return floor(part * (high - low + 1)) + low
-end
-function numbers.randomseed(seed)
-  seed = tonumber(seed)
-  if not seed then error("bad argument #1 to 'randomseed' (number expected)", 2) end
-  native.randomseed(seed)
-end
+numbers.random, numbers.randomseed = native.random, native.randomseed
 
 -- Each coroutine counts its own instructions, so many short ones would never be stopped.
-local coroutines, create, wrap = copy(lua.coroutine), lua.coroutine.create, lua.coroutine.wrap
-function coroutines.create(...) native.poll() return create(...) end
-function coroutines.wrap(...) native.poll() return wrap(...) end
+local coroutines = copy(lua.coroutine)
+coroutines.create = guarded(coroutines.create, native.poll)
+coroutines.wrap = guarded(coroutines.wrap, native.poll)
 
 local cjson = copy(native.cjson)
-function cjson.new() return copy(native.cjson) end
+
+-- Returns a module with its own settings, which replace those of `cjson` during each call.
+function cjson.new()
+  local module, settings = copy(cjson), ''
+  local function finish(outer, is_done, ...)
+    settings = native.swap_json_settings(outer)
+    if not is_done then error(..., 3) end
+    return ...
+  end
+  for name, body in next, native.cjson do
+    if type(body) == 'function' then
+      module[name] = function(...) return finish(native.swap_json_settings(settings), pcall(body, ...)) end
+    end
+  end
+  return module
+end
 
 for name, module in next, {
-  redis = redis, string = lua.string, table = tables, math = numbers, coroutine = coroutines,
+  redis = redis, string = strings, table = tables, math = numbers, coroutine = coroutines,
   os = { clock = lua.os.clock }, cjson = cjson, cmsgpack = native.cmsgpack,
   bit = native.bit, struct = native.struct,
 } do
@@ -322,10 +278,10 @@ end
 -- Valkey's name for the same table.
 globals.server = globals.redis
 setmetatable(globals, { __index = missing })
-getmetatable('').__metatable = false
+getmetatable('').__metatable = protect({ __index = globals.string })
 
 local shown, shown_meta = protect(globals)
-rawset(globals, '_G', shown)
+globals._G = shown
 
 -- Libraries of functions ----------------------------------------------------------------------------------
 
@@ -337,7 +293,7 @@ local function read_arguments(...)
   if count < 1 or count > 2 then fail('wrong number of arguments to redis.register_function') end
   local name, callback = ...
   if count == 2 then
-    if type(name) ~= 'string' then fail('first argument to redis.register_function must be a string') end
+    if not is_text(name) then fail('first argument to redis.register_function must be a string') end
     if type(callback) ~= 'function' then
       fail('second argument to redis.register_function must be a function')
     end
@@ -354,7 +310,7 @@ local function read_arguments(...)
     end
     key = lower(key)
     if key == 'function_name' or key == 'description' then
-      if type(value) ~= 'string' then
+      if not is_text(value) then
         fail(key .. ' argument given to redis.register_function must be a string')
       end
       read[key == 'description' and key or 'name'] = value
@@ -378,7 +334,7 @@ local function read_arguments(...)
 end
 
 local loading = {
-  log = log, REDIS_VERSION = redis.REDIS_VERSION, REDIS_VERSION_NUM = redis.REDIS_VERSION_NUM,
+  log = redis.log, REDIS_VERSION = redis.REDIS_VERSION, REDIS_VERSION_NUM = redis.REDIS_VERSION_NUM,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
 }
 
@@ -418,4 +374,7 @@ local function end_loading()
   return functions or {}
 end
 
-return { shown = shown, globals = globals, locate = locate, begin_loading = begin_loading, end_loading = end_loading }
+return {
+  shown = shown, globals = globals, locate = locate, begin_loading = begin_loading, end_loading = end_loading,
+  array_meta = (protect({ __is_cjson_array = true })),
+}

@@ -12,7 +12,7 @@ pub(crate) struct State {
     /// Memory limit of the interpreter.
     pub(crate) bytes_max: usize,
     /// Returns whether the running script must stop.
-    pub(crate) must_stop: Box<dyn Fn() -> bool>,
+    pub(crate) must_stop: Box<dyn Fn() -> bool + Send>,
     pub(crate) is_stopped: Cell<bool>,
     /// Number of calls of Rust functions.
     pub(crate) calls: Cell<u32>,
@@ -36,7 +36,7 @@ impl State {
         version: &str,
         seed: u64,
         bytes_max: usize,
-        must_stop: impl Fn() -> bool + 'static,
+        must_stop: impl Fn() -> bool + Send + 'static,
     ) -> Self {
         Self {
             version: version.to_owned(),

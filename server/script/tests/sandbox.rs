@@ -1,9 +1,8 @@
 //! Isolation of scripts from the server and from each other.
 
 use std::cell::Cell;
-use std::rc::Rc;
 use tandem_proto::{Protocol, Reply};
-use tandem_script::{Ended, Host, Inputs, LogLevel, Machine, STACK_BYTES, Script};
+use tandem_script::{Ended, Host, Inputs, LogLevel, Machine, Permission, STACK_BYTES, Script};
 
 /// Answers every command with OK.
 struct AlwaysOk;
@@ -14,8 +13,8 @@ impl Host for AlwaysOk {
         true
     }
 
-    fn allows(&self, _: &[&[u8]]) -> Option<bool> {
-        Some(true)
+    fn permission(&self, _: &[&[u8]]) -> Permission {
+        Permission::Granted
     }
 
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
@@ -23,7 +22,7 @@ impl Host for AlwaysOk {
 
 /// Creates a machine that stops its script after this many polls.
 fn machine(polls_max: u32) -> Machine {
-    let polls = Rc::new(Cell::new(0));
+    let polls = Cell::new(0);
     let must_stop = move || {
         polls.set(polls.get() + 1);
         polls.get() > polls_max
@@ -79,7 +78,16 @@ fn server_is_another_name_for_redis() {
 fn scripts_reach_no_environment_but_their_own() {
     let mut machine = machine(u32::MAX);
     for name in [
-        "getfenv", "setfenv", "io", "debug", "package", "require", "dofile", "loadfile",
+        "getfenv",
+        "setfenv",
+        "io",
+        "debug",
+        "package",
+        "require",
+        "dofile",
+        "loadfile",
+        "guarded",
+        "protected",
     ] {
         let (_, reply) = run(&mut machine, &format!("return type({name})"));
         assert!(
@@ -203,7 +211,10 @@ fn the_inputs_of_published_advisories_are_harmless() {
         ("return {unpack({1, 2, 3}, 1, -1)}", "*0\r\n"),
         ("return type(({1})[-2147483648])", "nil"),
         // CVE-2025-46818, CVE-2022-24735, CVE-2022-24736
-        ("getmetatable('').__index = {}", "attempt to index"),
+        ("getmetatable('').__index = {}", "readonly"),
+        ("getmetatable('').__index.rep = nil", "readonly"),
+        ("select(2, pairs(string)).rep = nil", "readonly"),
+        ("rawget(_G, 'string').rep = nil", "readonly"),
         ("return type(getmetatable(cjson.null))", "nil"),
         ("rawset(redis, 'call', 1)", "readonly"),
         ("setmetatable(_G, nil)", "readonly"),
@@ -474,4 +485,50 @@ fn slow_library_functions_can_be_stopped() {
     }
     let body = "return (('a'):rep(1e6):gsub('', ('%0'):rep(1e5)))";
     assert!(run(&mut machine(u32::MAX), body).1.contains("too complex"));
+}
+
+#[test]
+fn a_library_has_state_only_if_a_call_can_change_its_variables() {
+    let mut machine = machine(u32::MAX);
+    for (variables, body, has_state) in [
+        ("limit = 5", "return limit", false),
+        (
+            "function twice(n) return 2 * n end",
+            "return twice(1)",
+            false,
+        ),
+        ("codes = {a = 1}", "return codes.a + codes[args[1]]", false),
+        ("M = {} function M.f() return 1 end", "return M.f()", false),
+        (
+            "log = 1",
+            "local n = 0 pcall(function() n = n + log end)",
+            false,
+        ),
+        ("n = 0", "n = n + 1", true),
+        ("n, M = 0, {} function M.f() n = 1 end", "M.f()", true),
+        ("list = {}", "table.insert(list, 1)", true),
+        ("outer = {{}}", "outer[1].x = 1", true),
+        ("letters = ('ab'):gmatch('.')", "return letters()", true),
+    ] {
+        let code = format!(
+            "#!lua name=a\nlocal {variables} redis.register_function('f', function(_, args) {body} end)"
+        );
+        let library = machine.load(code.as_bytes()).expect("a library");
+        assert_eq!(library.has_state, has_state, "{code}");
+    }
+}
+
+#[test]
+fn the_settings_of_cjson_belong_to_one_module_and_one_script() {
+    check(&[
+        (
+            "cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('[[],{}]'))",
+            "[[],{}]",
+        ),
+        ("return cjson.encode(cjson.decode('[[],{}]'))", "[{},{}]"),
+        (
+            "local own = cjson.new() own.encode_number_precision(2) return own.encode(1.234) .. ' ' .. cjson.encode(1.234)",
+            "1.2 1.234",
+        ),
+    ]);
 }

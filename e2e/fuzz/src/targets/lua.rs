@@ -4,7 +4,7 @@
 use crate::keyspace::encoded;
 use std::cell::RefCell;
 use tandem_proto::{Protocol, Reply, Value, value};
-use tandem_script::{Host, Inputs, LogLevel, Machine, Script};
+use tandem_script::{Host, Inputs, LogLevel, Machine, Permission, Script};
 
 /// Compares two values down to a depth. Numbers may differ by a relative `tolerance`.
 const SAME: &str = "
@@ -67,19 +67,28 @@ impl Host for NoServer {
         false
     }
 
-    fn allows(&self, _: &[&[u8]]) -> Option<bool> {
-        None
+    fn permission(&self, _: &[&[u8]]) -> Permission {
+        Permission::Denied
     }
 
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
 }
 
-pub(super) fn forget_scripts() {
-    MACHINE.with_borrow_mut(Machine::forget_scripts);
+/// Loads a library, and returns the replies to two calls of its function `f`; `None` if it is found to have state.
+pub(super) fn call_twice(code: &str) -> Option<[Vec<u8>; 2]> {
+    MACHINE.with_borrow_mut(|machine| {
+        let library = machine.load(code.as_bytes()).unwrap();
+        let mut replies = [Vec::new(), Vec::new()];
+        for out in &mut replies {
+            let mut reply = Reply::new(out, Protocol::Resp2);
+            machine.call(&library, "f", Inputs::default(), &mut NoServer, &mut reply);
+        }
+        (!library.has_state).then_some(replies)
+    })
 }
 
 /// Runs a script with one argument. It must not fail.
-pub(super) fn run(script: &Script, input: &[u8]) -> Value {
+fn run(script: &Script, input: &[u8]) -> Value {
     let reply = encoded(|out| {
         let mut reply = Reply::new(out, Protocol::Resp2);
         MACHINE.with_borrow_mut(|machine| {

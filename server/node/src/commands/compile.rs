@@ -7,6 +7,7 @@ use crate::state::scripts::KnownScript;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tandem_proto::Refusal;
 use tandem_script::Script;
 
@@ -15,13 +16,18 @@ use tandem_script::Script;
 /// # Errors
 /// Returns the error reply if memory is short.
 pub(super) fn interpreter(turn: &mut Turn) -> Result<&mut Interpreter, Refusal> {
-    let made = match turn.interpreter.take() {
-        Some(interpreter) => interpreter,
-        None => Interpreter::new(REDIS_VERSION, random_u64()).map_err(|error| {
-            Refusal::err(format_args!("failed to begin a Lua interpreter: {error}"))
-        })?,
-    };
-    Ok(turn.interpreter.insert(made))
+    get_or_create(&mut turn.interpreter)
+}
+
+/// Like [`interpreter`], for that of any owner.
+pub(super) fn get_or_create(slot: &mut Option<Interpreter>) -> Result<&mut Interpreter, Refusal> {
+    if let Some(interpreter) = slot {
+        return Ok(interpreter);
+    }
+    let made = Interpreter::new(REDIS_VERSION, random_u64()).map_err(|error| {
+        Refusal::err(format_args!("failed to begin a Lua interpreter: {error}"))
+    })?;
+    Ok(slot.insert(made))
 }
 
 /// Compiles a script and adds it to the script cache.
@@ -42,5 +48,10 @@ pub(super) fn add(
     let script = Script::parse(body).map_err(Refusal::err)?;
     let compiled = interpreter.machine.compile(&script);
     compiled.map_err(Refusal::err)?;
-    Ok(server.scripts.add(script, is_loaded))
+    interpreter.report_memory();
+    let added = server.scripts.add(script, is_loaded);
+    if !is_loaded && server.scripts.evict() {
+        server.stats.evicted_scripts.fetch_add(1, Ordering::Relaxed);
+    }
+    Ok(added)
 }

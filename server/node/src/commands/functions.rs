@@ -102,6 +102,7 @@ fn load(code: &[u8], turn: &mut Turn) -> Result<Library, Refusal> {
     let interpreter = interpreter(turn)?;
     interpreter.set_limit(Limit::At(Instant::now() + LOAD_TIMEOUT));
     let loaded = interpreter.machine.load(code);
+    interpreter.report_memory();
     loaded.map_err(Refusal::err)
 }
 
@@ -190,6 +191,12 @@ fn apply(
     }
     ((), turn.effects) = locked.draft(|draft| write(change, draft))?;
     commit(&mut locked, session, turn)?;
+    if let Change::Load { libraries, .. } = change {
+        server.functions.renew(libraries);
+    }
+    if let Some(interpreter) = &mut turn.interpreter {
+        server.functions.read(&mut locked, interpreter)?;
+    }
     server.define(|edits| {
         if let Change::Load { libraries, .. } = change {
             edits.extend(libraries.iter().map(|it| Edit::Library(it.name.clone())));

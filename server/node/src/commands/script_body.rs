@@ -8,7 +8,7 @@ use crate::state::scripts::KnownScript;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use tandem_merge::Stamp;
 use tandem_proto::command::CommandId;
@@ -31,6 +31,17 @@ impl Body {
             Self::Script(known) => &known.uses_undeclared_keys,
             Self::Function(known, _) => &known.uses_undeclared_keys,
         }
+    }
+
+    /// Whether a call may change the variables of a library.
+    pub(super) fn has_state(&self) -> bool {
+        matches!(self, Self::Function(known, _) if known.library.has_state)
+    }
+
+    /// Whether a restart for an undeclared key is likely, or would be costly to prepare for.
+    pub(super) fn needs_whole_database(&self) -> bool {
+        self.uses_undeclared_keys().load(Ordering::Relaxed)
+            || matches!(self, Self::Function(known, _) if known.has_large_state.load(Ordering::Relaxed))
     }
 
     /// Returns the declared flags; `None` for a script that declares none.

@@ -12,9 +12,9 @@ use super::interpreter::Interpreter;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tandem_lock::RwLock;
+use tandem_lock::{Mutex, RwLock, order};
 use tandem_merge::{Kind, Stamp};
-use tandem_script::{Function, Library, digest};
+use tandem_script::{Function, Library};
 use tandem_store::{Locked, SYSTEM, Store, StoreError};
 
 /// Key of the hash in the system database.
@@ -37,6 +37,10 @@ pub struct KnownLibrary {
     pub library: Library,
     /// Whether one of its functions has accessed undeclared keys. If so, calls lock the whole database up front.
     pub uses_undeclared_keys: AtomicBool,
+    /// Whether its state is too large to be saved before each call. If so, calls lock the whole database too.
+    pub has_large_state: AtomicBool,
+    /// The interpreter of a library with state, from its first call on. Other libraries run in that of each thread.
+    pub interpreter: Mutex<Option<Interpreter>, order::Library>,
 }
 
 /// A snapshot of all libraries.
@@ -81,6 +85,8 @@ impl Libraries {
         self.add(Arc::new(KnownLibrary {
             library,
             uses_undeclared_keys: AtomicBool::new(false),
+            has_large_state: AtomicBool::new(false),
+            interpreter: Mutex::new(None),
         }));
     }
 
@@ -121,6 +127,16 @@ impl Functions {
         Arc::clone(&self.0.read().libraries)
     }
 
+    /// Discards the state of libraries that were just stored, even if their code is the same as before. [`KEY`] must
+    /// be locked.
+    pub fn renew(&self, loaded: &[Library]) {
+        let mut cache = self.0.write();
+        let libraries = Arc::make_mut(&mut cache.libraries);
+        for library in loaded {
+            libraries.add_new(library.clone());
+        }
+    }
+
     /// Returns the current libraries, reloading them if the hash has changed.
     pub fn present(
         &self,
@@ -153,7 +169,7 @@ impl Functions {
         for (name, code) in stored(locked)? {
             let name = String::from_utf8_lossy(&name);
             let known = before.all.get(&*name);
-            if let Some(known) = known.filter(|known| known.library.digest == digest(&code)) {
+            if let Some(known) = known.filter(|known| known.library.code == code) {
                 libraries.add(Arc::clone(known));
                 continue;
             }

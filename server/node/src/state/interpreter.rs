@@ -1,18 +1,26 @@
-//! A thread's Lua interpreter, and the time limit of its scripts.
+//! A Lua interpreter, and the time limit of its scripts.
 
 use crate::base::machine::uptime_ms;
 use crate::base::memory;
 use crate::instance::Instance;
-use std::cell::RefCell;
-use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
+use tandem_lock::Mutex;
 use tandem_script::Machine;
 
 /// Bounds of the memory limit of an interpreter. Lua counts in 32 bits, so no string may reach 2 GiB.
 const MEMORY_BYTES_MIN: u64 = 32 << 20;
 const MEMORY_BYTES_MAX: u64 = 1 << 30;
+/// Smallest change of memory use that an interpreter reports. Reporting each would make the threads contend.
+const REPORT_BYTES_MIN: usize = 16 << 10;
+
+static USED_BYTES: AtomicUsize = AtomicUsize::new(0);
+
+/// Returns the memory use of all interpreters of the process, including garbage.
+pub fn used_bytes() -> usize {
+    USED_BYTES.load(Ordering::Relaxed)
+}
 
 /// When a script is interrupted.
 #[derive(Debug, Clone, Default)]
@@ -52,13 +60,21 @@ impl Limit {
     }
 }
 
-/// The interpreter of a thread.
+/// The interpreter of a thread, or of a library with state.
 #[derive(Debug)]
 pub struct Interpreter {
     pub machine: Machine,
     /// Number of `SCRIPT FLUSH` commands that this interpreter has applied.
     pub flushes: u64,
-    limit: Rc<RefCell<Limit>>,
+    limit: Arc<Mutex<Limit>>,
+    /// Its share of [`used_bytes`].
+    reported_bytes: usize,
+}
+
+impl Drop for Interpreter {
+    fn drop(&mut self) {
+        USED_BYTES.fetch_sub(self.reported_bytes, Ordering::Relaxed);
+    }
 }
 
 impl Interpreter {
@@ -68,20 +84,35 @@ impl Interpreter {
     ///
     /// Fails if memory cannot be allocated.
     pub fn new(version: &str, seed: u64) -> anyhow::Result<Self> {
-        let limit = Rc::new(RefCell::new(Limit::Never));
-        let asked = Rc::clone(&limit);
+        let limit: Arc<Mutex<Limit>> = Arc::new(Mutex::new(Limit::Never));
+        let asked = Arc::clone(&limit);
         let bytes_max = (memory::available().bytes / 4).clamp(MEMORY_BYTES_MIN, MEMORY_BYTES_MAX);
-        let is_over = move || asked.borrow().is_reached();
+        let is_over = move || asked.lock().is_reached();
         let machine = Machine::new(version, seed, bytes_max as usize, is_over);
         Ok(Self {
             machine: machine.map_err(anyhow::Error::msg)?,
             flushes: 0,
+            reported_bytes: 0,
             limit,
         })
     }
 
+    /// Updates [`used_bytes`].
+    pub fn report_memory(&mut self) {
+        let bytes = self.machine.used_bytes();
+        if bytes.abs_diff(self.reported_bytes) >= REPORT_BYTES_MIN {
+            USED_BYTES.fetch_add(bytes.wrapping_sub(self.reported_bytes), Ordering::Relaxed);
+            self.reported_bytes = bytes;
+        }
+    }
+
     /// Sets the limit for subsequent scripts.
     pub fn set_limit(&self, limit: Limit) {
-        *self.limit.borrow_mut() = limit;
+        *self.limit.lock() = limit;
+    }
+
+    /// Returns the limit of the current script.
+    pub fn limit(&self) -> Limit {
+        self.limit.lock().clone()
     }
 }

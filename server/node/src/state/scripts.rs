@@ -86,20 +86,12 @@ impl Scripts {
         self.known.read().contains_key(digest)
     }
 
-    /// Caches a script. Scripts from `EVAL` are evicted when there are too many.
+    /// Caches a script.
     pub fn add(&self, script: Script, is_loaded: bool) -> Arc<KnownScript> {
         let mut known = self.known.write();
         if let Some(found) = known.get(&script.digest) {
             found.is_loaded.fetch_or(is_loaded, Ordering::Relaxed);
             return Arc::clone(found);
-        }
-        let evaluated = known
-            .iter()
-            .filter(|(_, one)| !one.is_loaded.load(Ordering::Relaxed))
-            .map(|(digest, one)| (one.used.load(Ordering::Relaxed), *digest));
-        if !is_loaded && evaluated.clone().count() >= EVALUATED_MAX {
-            let oldest = evaluated.min();
-            oldest.and_then(|(_, digest)| known.remove(&digest));
         }
         let added = Arc::new(KnownScript {
             uses_undeclared_keys: AtomicBool::new(false),
@@ -109,6 +101,20 @@ impl Scripts {
         });
         known.insert(added.script.digest, Arc::clone(&added));
         added
+    }
+
+    /// Removes the least recently used script of `EVAL` if there are too many. Returns whether it did.
+    pub(crate) fn evict(&self) -> bool {
+        let mut known = self.known.write();
+        let evaluated = known
+            .iter()
+            .filter(|(_, one)| !one.is_loaded.load(Ordering::Relaxed))
+            .map(|(digest, one)| (one.used.load(Ordering::Relaxed), *digest));
+        if evaluated.clone().count() <= EVALUATED_MAX {
+            return false;
+        }
+        let oldest = evaluated.min();
+        oldest.is_some_and(|(_, digest)| known.remove(&digest).is_some())
     }
 
     /// Returns the bodies of the scripts that `SCRIPT LOAD` has added.

@@ -1,4 +1,4 @@
-//! EVAL, SCRIPT, FUNCTION and FCALL: their replies match Redis 7, and their effects are replicated.
+//! EVAL, SCRIPT, FUNCTION and FCALL: their replies match Redis 8, and their effects are replicated.
 
 use super::support::{Client, Site, bulk, pair, primary_with_replica, until};
 use tandem_proto::value::Value;
@@ -33,6 +33,11 @@ const SCRIPTS: &[&str] = &[
     "return redis.call('ping', {})",
     "return redis.call('ping', 'x')",
     "return redis.call('blpop', 'x', 0)",
+    "return redis.call('bzpopmin', 'x', 0)",
+    "return redis.call('xread', 'block', 0, 'streams', 'x', '$')",
+    "return redis.call('wait', 1, 0)",
+    "local all = {} for i = 1, 9999 do all[i] = redis.call('echo', i / 7 * 10 ^ (i % 40 - 20)) end return all",
+    "local first = redis.call('time') for i = 1, 1e5 do end return first[2] == redis.call('time')[2]",
     "return redis.call('multi')",
     "return redis.call('select', 99)",
     "redis.call('set', 'n', 9007199254740991) return redis.call('get', 'n')",
@@ -46,6 +51,14 @@ const SCRIPTS: &[&str] = &[
     // Errors.
     "error({err='CODE text'})",
     "error()",
+    "error({})",
+    "return {err='MY own\\r\\n'}",
+    "return load(error) == nil",
+    "return string.find(nil, 'a')",
+    "return ('a'):gsub('a')",
+    "return {pcall(function() table.insert(nil, 1) end)}",
+    "return unpack(nil)",
+    "return math.random(1, {})",
     "local x = nil\nreturn x.y",
     "return foo",
     "foo = 1",
@@ -58,6 +71,15 @@ const SCRIPTS: &[&str] = &[
     "getmetatable(_G).__index = {}",
     "string.upper = 1",
     "return print",
+    "return type(rawget(_G, 'cjson'))",
+    "for name in pairs(os) do return name end",
+    "return getmetatable('').__index == string",
+    "local M = {} function M.f(n) if n == 0 then return 1 end return M.f(n - 1) end return M.f(50000)",
+    "return redis.sha1hex(false)",
+    "redis.set_repl(redis.REPL_NONE)",
+    "redis.set_repl()",
+    "return redis.acl_check_cmd('get')",
+    "return cjson.encode(setmetatable({}, {__is_cjson_array = true}))",
     "return dofile",
     "return loadstring(string.dump(function() return 1 end))",
     "return loadstring('return 7')()",
@@ -199,9 +221,9 @@ const CALLS: &[&[&str]] = &[
 ];
 
 #[test]
-#[ignore = "needs redis-server"]
+#[ignore = "needs Redis 8 and Valkey 9"]
 fn scripts_answer_as_in_redis() {
-    let redis = Redis::start();
+    let redis = Redis::start_current(&[]);
     let site = Site::start(&[]);
     for version in ["2", "3"] {
         let mut ours = Client::connect(site.port);
@@ -275,6 +297,8 @@ fn scripts_are_known_until_they_are_flushed() {
     }
     let known = client.info("memory", "number_of_cached_scripts");
     assert_eq!(known.as_deref(), Some("500"));
+    assert_eq!(site.number("stats", "evicted_scripts"), 100);
+    assert!(site.number("memory", "used_memory_lua") > 50_000);
 }
 
 #[test]
@@ -448,4 +472,86 @@ fn a_script_gets_a_set_in_order_even_if_it_asks_for_none() {
     client.call(&["SADD", "s", "e", "b", "f", "a", "d", "c"]);
     let body = "return table.concat(redis.call('SORT', KEYS[1], 'BY', 'nosort', 'LIMIT', 1, 4))";
     assert_eq!(client.text(&["EVAL", body, "1", "s"]), "bcde");
+}
+
+/// `next` counts its calls in a variable and in a table, and then runs the command in its arguments.
+const COUNTER: &str = "#!lua name=ids
+    local count, calls = 0, {}
+    redis.register_function('next', function(_, command)
+        count = count + 1
+        calls[#calls + 1] = count
+        redis.call(unpack(command))
+        return count == #calls and count
+    end)";
+
+#[test]
+fn all_threads_share_the_state_of_a_library_until_it_is_replaced() {
+    let site = Site::start(&["--io-threads", "4"]);
+    let mut clients: Vec<_> = (0..8).map(|_| site.client()).collect();
+    clients[0].text(&["FUNCTION", "LOAD", COUNTER]);
+    for client in &mut clients {
+        client.ask_line("FCALL next 0 PING");
+    }
+    let mut ids: Vec<_> = clients.iter_mut().map(Client::next_line).collect();
+    ids.sort();
+    assert_eq!(ids.concat(), "12345678");
+    clients[0].text(&["FUNCTION", "LOAD", "REPLACE", COUNTER]);
+    assert_eq!(clients[1].line("FCALL next 0 PING"), "1");
+}
+
+#[test]
+fn a_call_with_an_undeclared_key_changes_the_state_once() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    for earlier in [0, 3, 100] {
+        client.text(&["FUNCTION", "LOAD", "REPLACE", COUNTER]);
+        for _ in 0..earlier {
+            client.line("FCALL next 0 PING");
+        }
+        assert_eq!(
+            client.integer(&["FCALL", "next", "0", "GET", "k"]),
+            earlier + 1
+        );
+    }
+    client.text(&["FUNCTION", "LOAD", "REPLACE", COUNTER]);
+    client.expect(&[
+        ("MULTI", "OK"),
+        ("FCALL next 0 PING", "QUEUED"),
+        ("FCALL next 0 GET k", "QUEUED"),
+        ("EXEC", "[1 2]"),
+    ]);
+}
+
+#[test]
+fn commands_that_would_wait_return_at_once() {
+    let (primary, _replica) = primary_with_replica(&[]);
+    let body = "redis.call('RPUSH', 'l', 19.99)
+        assert(redis.call('WAIT', 2, 0) < 2 and redis.call('WAITAOF', 1, 2, 0)[2] < 2)
+        assert(not redis.call('XREAD', 'BLOCK', 0, 'STREAMS', 'none', '$'))
+        assert(not redis.call('BLPOP', 'none', 0))
+        return redis.call('BLPOP', 'l', 0)[2]";
+    assert_eq!(primary.client().text(&["EVAL", body, "0"]), "19.99");
+}
+
+#[test]
+fn only_the_keys_that_a_script_reads_are_tracked() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    client.line("HELLO 3");
+    client.ok(&["CLIENT", "TRACKING", "ON"]);
+    client.call(&["EVAL", "redis.call('GET', KEYS[2])", "2", "unread", "read"]);
+    site.client()
+        .expect(&[("SET unread 1", "OK"), ("SET read 1", "OK")]);
+    assert_eq!(client.next_line(), "[invalidate [read]]");
+}
+
+#[test]
+fn an_error_is_counted_once_whether_or_not_the_script_catches_it() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let before = site.number("stats", "total_error_replies");
+    for call in ["redis.pcall", "return redis.pcall", "redis.call"] {
+        client.call(&["EVAL", &format!("{call}('SELECT', -1)"), "0"]);
+    }
+    assert_eq!(site.number("stats", "total_error_replies"), before + 3);
 }

@@ -31,7 +31,7 @@ fn well_known_commands_are_as_in_redis() {
             "1.0.0",
         ),
         ("ping", -1, "fast", (0, 0, 0), "1.0.0"),
-        ("wait", 3, "noscript", (0, 0, 0), "3.0.0"),
+        ("wait", 3, "", (0, 0, 0), "3.0.0"),
     ] {
         let spec = lookup(name.as_bytes()).unwrap();
         let shown = spec.flags.names().collect::<Vec<_>>().join(" ");

@@ -62,15 +62,29 @@ impl Stack<'_> {
         self.scope(|| {
             // SAFETY: this is not bytecode.
             unsafe { self.load(source, name) }?;
-            let mut compiled = Vec::<u8>::new();
-            // SAFETY: a function is on top, and `append` takes a `Vec<u8>`.
-            unsafe { ffi::lua_dump_(self.thread, append, (&raw mut compiled).cast()) };
-            if let Some(changed) = crate::calls::keep_callers(compiled) {
-                // SAFETY: this is the compiler's output. A call is valid wherever a tail call is.
-                unsafe { self.load(&changed, name) }?;
-            }
             // SAFETY: the function stays on top.
             self.keep(unsafe { self.value(self.top.get()) })
+        })
+    }
+
+    /// Returns the binary form of a Lua function, and nothing for any other value.
+    pub(crate) fn dump(&self, function: &Kept) -> Result<Vec<u8>> {
+        self.scope(|| {
+            self.push(function)?;
+            let mut compiled = Vec::<u8>::new();
+            // SAFETY: Lua checks the value on top, and `append` takes a `Vec<u8>`.
+            unsafe { ffi::lua_dump_(self.thread, append, (&raw mut compiled).cast()) };
+            Ok(compiled)
+        })
+    }
+
+    /// Keeps a table under a name, for `NewTable::set_metatable`.
+    pub(crate) fn name_metatable(&self, name: &CStr, table: Table<'_>) -> Result {
+        self.scope(|| {
+            self.push(Value::Table(table))?;
+            // SAFETY: the registry has no metatable, and is never traversed.
+            unsafe { ffi::lua_setfield(self.thread, ffi::LUA_REGISTRYINDEX, name.as_ptr()) };
+            Ok(())
         })
     }
 
@@ -154,7 +168,7 @@ unsafe extern "C-unwind" fn append(
 ) -> c_int {
     // The pointer of an empty part may be null.
     if length > 0 {
-        // SAFETY: `compile` passes its vector, and Lua a part of this length.
+        // SAFETY: `dump` passes its vector, and Lua a part of this length.
         unsafe {
             let part = std::slice::from_raw_parts(part.cast(), length);
             (*out.cast::<Vec<u8>>()).extend_from_slice(part);

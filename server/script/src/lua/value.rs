@@ -3,7 +3,7 @@
 use super::error::{Error, Result, check_size};
 use super::stack::{Push, Stack};
 use mlua_sys as ffi;
-use std::ffi::c_int;
+use std::ffi::{CStr, c_int};
 
 /// Sizes of an empty table, of an element of its array, and of any other field.
 const TABLE_BYTES: usize = 64;
@@ -219,6 +219,23 @@ impl Table<'_> {
         })
     }
 
+    /// Lends the metatable, if there is one.
+    #[inline]
+    pub(crate) fn metatable<T>(
+        self,
+        read: impl FnOnce(Table<'_>) -> Result<T>,
+    ) -> Result<Option<T>> {
+        let Slot { stack, index } = self.0;
+        stack.scope(|| {
+            // SAFETY: the slot is claimed. If it is not filled, the scope ends at once.
+            if unsafe { ffi::lua_getmetatable(stack.claim_slot()?, index) } == 0 {
+                return Ok(None);
+            }
+            let index = stack.top.get();
+            read(Table(Slot { stack, index })).map(Some)
+        })
+    }
+
     /// Lends each key with its value.
     pub(crate) fn each(self, mut read: impl FnMut(Value<'_>, Value<'_>) -> Result) -> Result {
         let Slot { stack, index } = self.0;
@@ -297,6 +314,19 @@ impl NewTable<'_> {
         self.insert(|| {
             stack.push(key)?;
             stack.push(value)
+        })
+    }
+
+    /// Sets the metatable that was given to [`Stack::name_metatable`].
+    pub(crate) fn set_metatable(&mut self, name: &CStr) -> Result {
+        let Slot { stack, index } = self.slot;
+        stack.scope(|| {
+            // SAFETY: the slot is claimed, and the registry has no metatable. Its named values are tables.
+            unsafe {
+                ffi::lua_getfield_(stack.claim_slot()?, ffi::LUA_REGISTRYINDEX, name.as_ptr());
+                ffi::lua_setmetatable(stack.thread, index);
+            }
+            Ok(())
         })
     }
 

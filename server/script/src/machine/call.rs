@@ -1,8 +1,8 @@
 //! `redis.call` and its relatives, which pass a command of a script to its host.
 
-use crate::host::Host;
+use crate::host::{Host, Permission};
 use crate::lua::{Call, Error, Native, Result, Value};
-use crate::number::write_general;
+use crate::number::write_argument;
 use crate::reply;
 use smallvec::SmallVec;
 use tandem_proto::Reply;
@@ -33,12 +33,12 @@ pub(super) fn with_host<T>(host: &mut dyn Host, run: impl FnOnce() -> T) -> T {
 }
 
 /// Raises an error reply.
-fn fail(call: &Call<'_>, message: &str) -> Result {
+pub(super) fn fail(call: &Call<'_>, message: &str) -> Result {
     call.push_table(0, 1, |table| table.set("err", message))?;
     Err(Error::Pushed)
 }
 
-/// Lends the arguments as the words of a command, with all digits of the numbers. The error is the reply to the script.
+/// Lends the arguments as the words of a command. The error is the reply to the script.
 fn with_words<T>(
     call: &Call<'_>,
     work: impl FnOnce(&[&[u8]]) -> T,
@@ -55,7 +55,7 @@ fn with_words<T>(
                 words.push(text);
             }
             Value::Number(number) => {
-                write_general(number, 17, &mut digits);
+                write_argument(number, &mut digits);
                 numbers.push((digits.len(), words.len()));
                 words.push(b"");
             }
@@ -118,9 +118,15 @@ fn check_permission(call: &Call<'_>) -> Result {
             "ERR redis.acl_check_cmd can only be called inside a script invocation",
         );
     }
-    match with_words(call, |words| HOST.with(|host| host.allows(words))) {
-        Ok(Some(is_allowed)) => call.push(is_allowed),
-        Err(NO_ARGUMENTS) => fail(call, NO_ARGUMENTS),
-        _ => fail(call, "ERR Invalid command passed to redis.acl_check_cmd()"),
+    match with_words(call, |words| HOST.with(|host| host.permission(words))) {
+        Ok(Permission::Granted) => call.push(true),
+        Ok(Permission::Denied) => call.push(false),
+        Ok(Permission::UnknownCommand) => {
+            fail(call, "ERR Invalid command passed to redis.acl_check_cmd()")
+        }
+        Ok(Permission::WrongArity) => {
+            fail(call, "ERR Wrong number of args for redis.acl_check_cmd()")
+        }
+        Err(refusal) => fail(call, refusal),
     }
 }

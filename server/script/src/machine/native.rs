@@ -1,10 +1,11 @@
 //! The functions that `sandbox.lua` builds on.
 
-use super::call;
+use super::call::{self, fail};
 use crate::flags::ScriptFlags;
 use crate::host::LogLevel;
+use crate::json_settings::JsonSettings;
 use crate::library::{LibraryError, is_name};
-use crate::lua::{Call, Native, Result, Stack, Table, Value, check_size};
+use crate::lua::{Call, Error, Native, Result, Stack, Table, Value, check_size};
 use crate::module::{Module, bit, cjson, cmsgpack, structure};
 use crate::pattern_cost::{Search, is_affordable};
 use crate::script::digest;
@@ -15,9 +16,9 @@ use tandem_proto::Protocol;
 pub(super) const SANDBOX: &CStr = c"=sandbox";
 
 const FUNCTIONS: &[Native] = &[
-    Native("sha1hex", |call| {
-        call.push(&digest(call.long_string(1)?)[..])
-    }),
+    Native("sha1hex", sha1hex),
+    Native("set_repl", check_replication),
+    Native("swap_json_settings", swap_json_settings),
     Native("is_affordable", check_search),
     Native("check_function", check_function),
     Native("position", position),
@@ -75,10 +76,47 @@ fn check_search(call: &Call<'_>) -> Result {
     ))
 }
 
-/// `log(level, ...)`: returns whether the level is valid.
+/// `sha1hex(text)`. Any value other than a string or a number counts as empty.
+fn sha1hex(call: &Call<'_>) -> Result {
+    if call.count() != 1 {
+        return fail(call, "ERR wrong number of arguments");
+    }
+    let text = call.string(1).unwrap_or_default();
+    call.check_running_for(text)?;
+    call.push(&digest(text)[..])
+}
+
+/// `set_repl(flags)`. The log is both the storage and the stream of replication, so no write can stay out of either.
+fn check_replication(call: &Call<'_>) -> Result {
+    if call.count() != 1 {
+        return fail(call, "ERR redis.set_repl() requires one argument.");
+    }
+    match call.integer(1).unwrap_or(0) {
+        0..=3 => Ok(()),
+        _ => fail(
+            call,
+            "ERR Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.",
+        ),
+    }
+}
+
+/// `swap_json_settings(settings)`: takes an earlier result, or an empty string for the defaults.
+fn swap_json_settings(call: &Call<'_>) -> Result {
+    let settings = JsonSettings::from_words(call.string(1)?.as_chunks().0);
+    let before = call.state().json.replace(settings.unwrap_or_default());
+    call.push(before.to_words().as_flattened())
+}
+
+/// `log(level, ...)`
 fn log(call: &Call<'_>) -> Result {
-    let Some(level) = LogLevel::of(call.integer(1)?) else {
-        return call.push(false);
+    if call.count() < 2 {
+        return fail(call, "ERR redis.log() requires two arguments or more.");
+    }
+    let Ok(level) = call.integer(1) else {
+        return fail(call, "ERR First argument must be a number (log level).");
+    };
+    let Some(level) = LogLevel::of(level) else {
+        return fail(call, "ERR Invalid log level.");
     };
     let state = call.state();
     let count = |bytes| {
@@ -95,17 +133,20 @@ fn log(call: &Call<'_>) -> Result {
         line.extend_from_slice(text);
     }
     state.log.borrow_mut().push((level, line));
-    call.push(true)
+    Ok(())
 }
 
-/// `setresp(version)`: returns whether the version is valid.
+/// `setresp(version)`
 fn choose_protocol(call: &Call<'_>) -> Result {
-    call.state().protocol.set(match call.integer(1)? {
-        2 => Protocol::Resp2,
-        3 => Protocol::Resp3,
-        _ => return call.push(false),
+    if call.count() != 1 {
+        return fail(call, "ERR redis.setresp() requires one argument.");
+    }
+    call.state().protocol.set(match call.integer(1) {
+        Ok(2) => Protocol::Resp2,
+        Ok(3) => Protocol::Resp3,
+        _ => return fail(call, "ERR RESP version must be 2 or 3."),
     });
-    call.push(true)
+    Ok(())
 }
 
 /// A private `lrand48` generator, as in Redis' `rand.c`. A seed yields the same numbers on every platform.
@@ -115,7 +156,18 @@ fn random(call: &Call<'_>) -> Result {
     call.state().random.set(next);
     // The highest of the 2^31 values maps to 0, so that the result is below 1.
     let most = i32::MAX.unsigned_abs();
-    call.push(f64::from((next >> 17) as u32 % most) / f64::from(most))
+    let part = f64::from((next >> 17) as u32 % most) / f64::from(most);
+    let low = match call.count() {
+        0 => return call.push(part),
+        1 => 1.0,
+        2 => call.number(1)?.trunc(),
+        _ => return Err(Error::new("wrong number of arguments")),
+    };
+    let high = call.number(call.count())?.trunc();
+    if low > high {
+        return Err(call.bad_argument(call.count(), "interval is empty"));
+    }
+    call.push((part * (high - low + 1.0)).floor() + low)
 }
 
 /// Returns the source and line of the innermost Lua frame outside the sandbox.

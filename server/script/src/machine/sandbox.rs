@@ -1,6 +1,7 @@
 //! Runs scripts and libraries in the environment that `sandbox.lua` builds.
 
 use super::native::{self, SANDBOX, read_flags};
+use crate::json_settings::ARRAY_METATABLE;
 use crate::library::Function;
 use crate::lua::{
     Contents, Error, Kept, Lua, NewTable, Outcome, Result, Stack, Table, Value, check_size,
@@ -50,6 +51,9 @@ impl Sandbox {
         let sandbox = lua.call(None, &code, native::push, |stack, outcome| {
             let built = outcome.map_err(error_of)?.to_table()?;
             built.get("shown", |shown| stack.set_globals(shown.to_table()?))?;
+            built.get("array_meta", |meta| {
+                stack.name_metatable(ARRAY_METATABLE, meta.to_table()?)
+            })?;
             let keep = |name: &str| built.get(name, |value| stack.keep(value));
             Ok(Self {
                 globals: keep("globals")?,
@@ -170,7 +174,7 @@ fn error_of(error: Value<'_>) -> Error {
         Value::String(text) => Some(format!("ERR {}", String::from_utf8_lossy(text))),
         _ => None,
     };
-    Error::new(reason.as_deref().unwrap_or("ERR execution failure"))
+    Error::new(reason.as_deref().unwrap_or("ERR unknown error"))
 }
 
 /// Returns the message of a caught error with the name of the script and the line.

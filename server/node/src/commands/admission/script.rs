@@ -7,8 +7,7 @@ use crate::commands::resolve;
 use crate::commands::step::{Request, Step};
 use crate::state::server::Server;
 use crate::state::session::Session;
-use tandem_execute::may_wait;
-use tandem_proto::command::{Chosen, CommandSpec, Flags, Group, Mode, Named, Rules};
+use tandem_proto::command::{Chosen, CommandSpec, Flags, Mode, Named, Rules};
 use tandem_proto::{Code, Refusal};
 use tandem_script::ScriptFlags;
 
@@ -82,7 +81,7 @@ pub(crate) struct Script {
     pub(crate) database: u32,
     /// Whether writes are forbidden, by the script's flags or by a `_RO` command.
     is_read_only: bool,
-    /// Whether any key or database is locked for the script.
+    /// Whether any key, database or library is locked for the script.
     has_locks: bool,
     /// The error for commands that add data.
     ///
@@ -156,14 +155,6 @@ impl Caller for Script {
         request: Request<'_>,
     ) -> Result<(), ScriptDenial> {
         let spec = request.spec();
-        if spec.group == Group::Stream
-            && spec.flags.contains(Flags::BLOCKING)
-            && may_wait(spec, request.args)
-        {
-            let name = spec.name;
-            let text = format!("{name} command is not allowed with BLOCK option from scripts");
-            return Err(Refusal::err(text).into());
-        }
         if is_too_stale(context.server, spec) {
             return Err(STALE.into());
         }

@@ -3,38 +3,42 @@
 use super::growth::Growth;
 use crate::commands::admission::{Script, ScriptDenial, UNKNOWN_IN_SCRIPT, admit};
 use crate::commands::atomic::{AtomicRun, Stop};
+use crate::commands::resolve;
 use crate::commands::step::Request;
-use crate::commands::{caching, resolve};
 use std::time::Instant;
-use tandem_proto::command::{CommandId, Mode, Named};
+use tandem_proto::command::{Chosen, CommandId, Mode, Named};
 use tandem_proto::reply::{Protocol, Reply};
-use tandem_script::{Host, LogLevel};
+use tandem_script::{Host, LogLevel, Permission};
 use tandem_store::StoreError;
 
 /// The server's side of `redis.call` and the other callbacks of a script.
 pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
     running: &'h mut AtomicRun<'r, 'q, 'l, 'd>,
     script: Script,
-    /// Declared keys, which are tracked from the first read on, because clients cache results under them.
-    untracked: &'h [&'h [u8]],
+    /// The reply to `TIME`, which stands still while a script runs.
+    time: Option<Vec<u8>>,
+    /// The last error of a command, which the statistics have not counted yet.
+    error: Option<Vec<u8>>,
     growth: Growth,
     /// Why the script was stopped.
     pub(super) stop: Option<Stop>,
 }
 
 impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
-    pub(super) fn new(
-        running: &'h mut AtomicRun<'r, 'q, 'l, 'd>,
-        script: Script,
-        keys: &'h [&'h [u8]],
-    ) -> Self {
+    pub(super) fn new(running: &'h mut AtomicRun<'r, 'q, 'l, 'd>, script: Script) -> Self {
         Self {
             running,
             script,
-            untracked: keys,
+            time: None,
+            error: None,
             growth: Growth::default(),
             stop: None,
         }
+    }
+
+    /// Whether all keys of the selected database are locked.
+    pub(super) fn has_whole_database(&self) -> bool {
+        self.running.check_whole(&[self.script.database]).is_ok()
     }
 
     fn run(&mut self, request: Request<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
@@ -48,17 +52,29 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             }
             return Ok(());
         }
-        if self.running.session.caching.tracking.is_some() && caching::reads(request.spec()) {
-            let keys = std::mem::take(&mut self.untracked).iter().copied();
-            caching::remember(self.running.server, self.running.session, keys);
-        }
         let step = request.in_database(self.script.database);
-        self.running.call(step, reply)
+        if step.spec.id != CommandId::Time {
+            return self.running.call(step, reply);
+        }
+        if let Some(time) = &self.time {
+            reply.raw(time);
+        } else {
+            self.running.call(step, reply)?;
+            self.time = Some(reply.written().to_vec());
+        }
+        Ok(())
     }
-}
 
-impl Host for ScriptHost<'_, '_, '_, '_, '_> {
-    fn call(&mut self, args: &[&[u8]], protocol: Protocol, encoded: &mut Vec<u8>) -> bool {
+    /// Counts the last error of a command, unless the script passes it on in `answer`, which is counted like any reply.
+    pub(super) fn count_error(&mut self, answer: &[u8]) {
+        if let Some(error) = self.error.take()
+            && !answer.starts_with(error.trim_ascii_end())
+        {
+            self.running.server.stats.commands.answered_error(&error);
+        }
+    }
+
+    fn admit_and_run(&mut self, args: &[&[u8]], protocol: Protocol, encoded: &mut Vec<u8>) -> bool {
         let bytes_max = self.running.turn.limits.output.hard_bytes;
         let mut reply = Reply::new(encoded, protocol).bounded(bytes_max);
         let server = self.running.server;
@@ -104,6 +120,7 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
             .counts
             .called(named.number(), took.as_nanos() as u64);
         let session = &self.running.session;
+        session.live.count_command();
         let logs = &server.command_logs;
         let sender = (session.peer, &session.name[..]);
         logs.note_result(took, encoded.len(), args, sender);
@@ -112,12 +129,33 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
         }
         true
     }
+}
 
-    fn allows(&self, args: &[&[u8]]) -> Option<bool> {
-        let spec = self.running.server.names.lookup(args.first()?);
-        let spec = spec.filter(|spec| spec.accepts(args.len()))?;
+impl Host for ScriptHost<'_, '_, '_, '_, '_> {
+    fn call(&mut self, args: &[&[u8]], protocol: Protocol, encoded: &mut Vec<u8>) -> bool {
+        let continues = self.admit_and_run(args, protocol, encoded);
+        if encoded.first() == Some(&b'-') {
+            self.count_error(b"");
+            self.error = Some(encoded.clone());
+        }
+        continues
+    }
+
+    fn permission(&self, args: &[&[u8]]) -> Permission {
+        let Some(spec) = self.running.server.names.lookup(args[0]) else {
+            return Permission::UnknownCommand;
+        };
+        match spec.choose(args) {
+            Chosen::None | Chosen::One(_) if spec.accepts(args.len()) => {}
+            Chosen::Unknown => return Permission::UnknownCommand,
+            _ => return Permission::WrongArity,
+        }
         let user = &self.running.session.user.account.user;
-        Some(user.check(Named::of(spec, args), args).is_ok())
+        if user.check(Named::of(spec, args), args).is_ok() {
+            Permission::Granted
+        } else {
+            Permission::Denied
+        }
     }
 
     fn log(&mut self, level: LogLevel, text: &[u8]) {

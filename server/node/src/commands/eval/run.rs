@@ -4,17 +4,21 @@ use super::host::ScriptHost;
 use super::invocation::Invocation;
 use crate::commands::admission::{Script, check_declared};
 use crate::commands::atomic::{AtomicBatch, AtomicRun, Needs, Outcome, Stop};
-use crate::commands::compile::interpreter;
+use crate::commands::compile::{get_or_create, interpreter};
 use crate::commands::context::Context;
 use crate::commands::script_body::Body;
 use crate::commands::step::Step;
 use crate::commands::{atomic, resolve, scripting};
-use crate::state::interpreter::Interpreter;
+use crate::state::functions::KnownLibrary;
+use crate::state::interpreter::{Interpreter, Limit};
 use std::sync::atomic::Ordering;
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::Reply;
-use tandem_script::Inputs;
+use tandem_script::{Ended, Inputs};
 use tandem_store::StoreError;
+
+/// Number of values in the state of a library up to which saving them is preferred to locking the whole database.
+const SAVED_VALUES_MAX: usize = 16;
 
 pub(super) fn run_alone(
     context: &mut Context<'_>,
@@ -31,17 +35,20 @@ pub(super) fn run_alone(
     atomic::run(context, bundle, run_script, reply)
 }
 
-/// Returns the databases to lock as a whole, because their scripts have accessed undeclared keys before.
+/// Returns the databases to lock as a whole, so that their scripts need not restart for an undeclared key.
 pub(crate) fn whole_database_locks<'k>(context: &Context<'_>, steps: &[Step<'_>]) -> Needs<'k> {
     let mut needs = Needs::default();
     if resolve::is_undecided(context) {
         return needs;
     }
+    // The restart of a transaction would repeat the calls that have ended, whose changes to a library remain.
+    let mut follows_state = false;
     for step in steps.iter().filter(|step| step.spec.runs_script()) {
         let known = Body::known(context.server, *step);
-        if known.is_some_and(|body| body.uses_undeclared_keys().load(Ordering::Relaxed)) {
+        if follows_state || known.as_ref().is_some_and(Body::needs_whole_database) {
             needs.add_database(step.database);
         }
+        follows_state |= known.is_some_and(|body| body.has_state());
     }
     needs
 }
@@ -96,20 +103,32 @@ fn run_in(
         reply.refusal(&refusal);
         return Ok(());
     }
-    let script = Script::new(running.server, step, flags, running.has_locks());
-    let mut host = ScriptHost::new(running, script, invocation.keys);
+    let has_locks = running.has_locks() || invocation.body.has_state();
+    let script = Script::new(running.server, step, flags, has_locks);
+    let mut host = ScriptHost::new(running, script);
     let inputs = Inputs {
         keys: invocation.keys,
         arguments: invocation.arguments,
     };
+    let start = reply.written().len();
     let machine = &mut interpreter.machine;
     let ended = match &invocation.body {
         Body::Script(known) => machine.run(&known.script, inputs, &mut host, reply),
+        Body::Function(known, function) if known.library.has_state => call_with_state(
+            known,
+            &function.name,
+            interpreter.limit(),
+            inputs,
+            &mut host,
+            reply,
+        ),
         Body::Function(known, function) => {
             machine.call(&known.library, &function.name, inputs, &mut host, reply)
         }
     };
-    if ended == tandem_script::Ended::Done {
+    interpreter.report_memory();
+    if ended == Ended::Done {
+        host.count_error(reply.written().get(start..).unwrap_or_default());
         return Ok(());
     }
     let stop = host.stop.take().unwrap_or(Stop::Slow);
@@ -118,4 +137,35 @@ fn run_in(
         uses_undeclared_keys.store(true, Ordering::Relaxed);
     }
     Err(stop)
+}
+
+/// Calls a function in the interpreter of its library. A call that is stopped may run again, so its changes to the
+/// state are undone.
+fn call_with_state(
+    known: &KnownLibrary,
+    name: &str,
+    limit: Limit,
+    inputs: Inputs<'_>,
+    host: &mut ScriptHost<'_, '_, '_, '_, '_>,
+    reply: &mut Reply<'_>,
+) -> Ended {
+    let mut slot = known.interpreter.lock();
+    let interpreter = match get_or_create(&mut slot) {
+        Ok(interpreter) => interpreter,
+        Err(refusal) => {
+            reply.refusal(&refusal);
+            return Ended::Done;
+        }
+    };
+    interpreter.set_limit(limit);
+    let machine = &mut interpreter.machine;
+    if !(known.has_large_state.load(Ordering::Relaxed) && host.has_whole_database()) {
+        let count = machine.save_state(&known.library, name);
+        if count.is_none_or(|count| count > SAVED_VALUES_MAX) {
+            known.has_large_state.store(true, Ordering::Relaxed);
+        }
+    }
+    let ended = machine.call(&known.library, name, inputs, host, reply);
+    interpreter.report_memory();
+    ended
 }

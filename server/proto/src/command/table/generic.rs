@@ -148,12 +148,12 @@ macro_rules! generic_commands {
             "2.2.3" "O(1)"
             ""
             "Returns the internal encoding of a key.",
-        Wait "wait" 3 [NOSCRIPT] []
+        Wait "wait" 3 [] []
             ServerQuery ShowsData []
             "3.0.0" "O(1)"
             "numreplicas timeout"
             "Waits until replicas have applied this connection's writes.",
-        WaitAof "waitaof" 4 [NOSCRIPT] []
+        WaitAof "waitaof" 4 [] []
             ServerQuery ShowsData []
             "7.2.0" "O(1)"
             "numlocal numreplicas timeout"

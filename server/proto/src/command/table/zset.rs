@@ -117,12 +117,12 @@ macro_rules! zset_commands {
             "7.0.0" "O(K + M * log(N)) for K keys, M members removed, a sorted set of N"
             "numkeys key... (MIN | MAX) [COUNT count]"
             "Removes members from the first sorted set that is not empty and returns them.",
-        BZPopMin "bzpopmin" -3 [WRITE NOSCRIPT BLOCKING FAST] [until(1, Take)]
+        BZPopMin "bzpopmin" -3 [WRITE BLOCKING FAST] [until(1, Take)]
             Data ShowsData []
             "5.0.0" "O(K + log(N)) for K keys, a sorted set of N members"
             "key... timeout"
             "Removes the member with the lowest score and returns it, or waits until there is one.",
-        BZPopMax "bzpopmax" -3 [WRITE NOSCRIPT BLOCKING FAST] [until(1, Take)]
+        BZPopMax "bzpopmax" -3 [WRITE BLOCKING FAST] [until(1, Take)]
             Data ShowsData []
             "5.0.0" "O(K + log(N)) for K keys, a sorted set of N members"
             "key... timeout"

@@ -43,6 +43,11 @@ pub(super) const FUNCTIONS: &[Native] = &[
             switch(call, 1, &mut settings.decodes_invalid)
         })
     }),
+    Native("decode_array_with_array_mt", |call| {
+        change(call, 1, |settings| {
+            switch(call, 1, &mut settings.marks_arrays)
+        })
+    }),
 ];
 
 /// Keeps the changes of `edit` if it succeeds, and if there are at most `count_max` arguments.

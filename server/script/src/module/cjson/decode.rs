@@ -1,6 +1,6 @@
 //! Decodes JSON into Lua values.
 
-use crate::json_settings::{DEPTH_MAX, JsonSettings};
+use crate::json_settings::{ARRAY_METATABLE, DEPTH_MAX, JsonSettings};
 use crate::lua::{Call, Error, Result, Stack, Value};
 use std::borrow::Cow;
 
@@ -220,6 +220,9 @@ impl<'t> Parser<'t> {
     fn array(&mut self) -> Result {
         let (stack, mut token) = (self.stack, self.next());
         stack.push_table(0, 0, |table| {
+            if self.settings.marks_arrays {
+                table.set_metatable(ARRAY_METATABLE)?;
+            }
             if matches!(token.1, Token::ArrayEnd) {
                 return Ok(());
             }

@@ -4,6 +4,9 @@ use crate::json_settings::{DEPTH_MAX, InvalidNumbers, JsonSettings};
 use crate::lua::{Call, Error, Result, Table, Value, check_size};
 use crate::number::write_general;
 
+/// Longest chain of `__index` tables that is followed, as in Lua.
+const INHERITANCE_MAX: u32 = 100;
+
 /// `encode(value)`
 pub(super) fn encode(call: &Call<'_>) -> Result {
     if call.count() != 1 {
@@ -29,6 +32,21 @@ struct Encoder<'c> {
 fn cannot_serialise(value: Value<'_>, reason: &str) -> Error {
     let name = value.type_name();
     Error::new(format!("Cannot serialise {name}: {reason}"))
+}
+
+/// Whether a metatable has the field that marks an array, or inherits it.
+fn marks_array(meta: Table<'_>, depth: u32) -> Result<bool> {
+    let inherits = |outer: Table<'_>| {
+        outer.get("__index", |parent| match parent {
+            Value::Table(parent) if depth < INHERITANCE_MAX => marks_array(parent, depth + 1),
+            _ => Ok(false),
+        })
+    };
+    meta.get("__is_cjson_array", |mark| match mark {
+        Value::Nil => Ok(meta.metatable(inherits)? == Some(true)),
+        Value::Boolean(is_set) => Ok(is_set),
+        _ => Ok(true),
+    })
 }
 
 impl Encoder<'_> {
@@ -97,29 +115,26 @@ impl Encoder<'_> {
                 "Cannot serialise, excessive nesting ({depth})"
             )));
         }
-        match self.array_length(table)? {
-            Some(length) if length > 0 => {
-                self.out.push(b'[');
-                for index in 1..=length {
-                    if index > 1 {
-                        self.out.push(b',');
-                    }
-                    table.get(index as f64, |value| self.value(value, depth))?;
+        if let Some(length) = self.array_length(table)? {
+            self.out.push(b'[');
+            for index in 1..=length {
+                if index > 1 {
+                    self.out.push(b',');
                 }
-                self.out.push(b']');
+                table.get(index as f64, |value| self.value(value, depth))?;
             }
-            _ => {
-                self.out.push(b'{');
-                let mut is_first = true;
-                table.each(|key, value| {
-                    if !std::mem::take(&mut is_first) {
-                        self.out.push(b',');
-                    }
-                    self.key(key)?;
-                    self.value(value, depth)
-                })?;
-                self.out.push(b'}');
-            }
+            self.out.push(b']');
+        } else {
+            self.out.push(b'{');
+            let mut is_first = true;
+            table.each(|key, value| {
+                if !std::mem::take(&mut is_first) {
+                    self.out.push(b',');
+                }
+                self.key(key)?;
+                self.value(value, depth)
+            })?;
+            self.out.push(b'}');
         }
         Ok(())
     }
@@ -145,7 +160,10 @@ impl Encoder<'_> {
 
     /// Returns the highest index if the table is encoded as an array, and `None` if it is encoded as an object.
     fn array_length(&self, table: Table<'_>) -> Result<Option<i64>> {
-        let (count, Some(last)) = table.survey()? else {
+        if table.metatable(|meta| marks_array(meta, 0))? == Some(true) {
+            return Ok(Some(table.len() as i64));
+        }
+        let (count, Some(last @ 1..)) = table.survey()? else {
             return Ok(None);
         };
         let settings = &self.settings;
