@@ -1,6 +1,6 @@
 //! XCLAIM and XAUTOCLAIM, which transfer pending entries to another consumer.
 
-use super::consumer::{create, record_activity};
+use super::consumer::{record_activity, record_attempt};
 use super::id::StreamId;
 use super::layout::GroupRef;
 use super::pending::Pending;
@@ -102,14 +102,14 @@ impl<'a> Claim<'a> {
         Ok(Outcome::Taken)
     }
 
-    /// Creates the consumer, and updates its times if it has claimed any entry.
+    /// Creates the consumer, and updates its times.
     fn finish(&self, taken: usize, draft: &mut Draft<'_>, env: &Env<'_>) -> Done {
         if taken > 0 {
             let before =
                 Stream::open(draft, self.group.key)?.consumer(self.group.name, self.consumer);
             record_activity(self.group, self.consumer, before, env.wall_ms, true, draft);
         } else {
-            create(self.group, self.consumer, env.wall_ms, draft)?;
+            record_attempt(self.group, self.consumer, env.wall_ms, draft);
         }
         Ok(())
     }

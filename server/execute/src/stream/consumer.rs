@@ -7,6 +7,9 @@ use crate::refusal::Refusal;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::CommandId;
 
+/// Precision of the idle time of a consumer that receives nothing. It bounds the records that polling writes.
+const SEEN_PRECISION_MS: u64 = 100;
+
 /// Activity of a consumer, as Unix times in milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Consumer {
@@ -64,6 +67,14 @@ pub(super) fn create(
         record_activity(group, name, None, now_ms, false, draft);
     }
     Ok(found.is_none())
+}
+
+/// Notes an attempt to read or claim, so that a waiting consumer does not look abandoned. Creates the consumer.
+pub(super) fn record_attempt(group: GroupRef<'_>, name: &[u8], now_ms: u64, draft: &mut Draft<'_>) {
+    let before = Stream::of(draft, group.key).consumer(group.name, name);
+    if before.is_none_or(|known| now_ms.saturating_sub(known.seen_ms) >= SEEN_PRECISION_MS) {
+        record_activity(group, name, before, now_ms, false, draft);
+    }
 }
 
 /// Updates the times of a consumer after a request, which may have made new entries pending for it.

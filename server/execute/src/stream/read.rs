@@ -1,6 +1,6 @@
 //! XREAD and XREADGROUP. They reply at once, with null if there are no entries. The server implements blocking.
 
-use super::consumer::{create, record_activity};
+use super::consumer::{record_activity, record_attempt};
 use super::entry::Entry;
 use super::id::StreamId;
 use super::layout::{GroupRef, Name, id_in};
@@ -143,7 +143,7 @@ pub(super) fn xreadgroup(
             claim_idle_ms: request.claim_idle_ms,
             needs_no_ack: request.needs_no_ack,
         };
-        create(reader.group, consumer, env.wall_ms, draft)?;
+        record_attempt(reader.group, consumer, env.wall_ms, draft);
         match last {
             None => reader.read_new(draft, env, &mut found)?,
             Some(last) => reader.read_again(last, draft, env, &mut found)?,

@@ -270,3 +270,16 @@ fn a_dump_has_a_group_before_its_late_entries() {
         format!("1-{}", u64::MAX)
     );
 }
+
+#[test]
+fn a_consumer_that_finds_nothing_is_seen_but_not_active() {
+    for attempt in [
+        "XREADGROUP GROUP g ann STREAMS s >",
+        "XAUTOCLAIM s g ann 9000 0",
+    ] {
+        let mut site = site_with_pending(1);
+        site.run_all(&["@100", attempt, "@99", attempt]);
+        assert_eq!(info_field(&mut site, "s", "seen-time"), WALL_MS + 100);
+        assert_eq!(info_field(&mut site, "s", "active-time"), WALL_MS);
+    }
+}
