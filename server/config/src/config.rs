@@ -87,6 +87,10 @@ pub struct Config {
     pub stream_node_max_entries: usize,
     /// Most bytes in such a step, if it has several entries; 0 for no limit.
     pub stream_node_max_bytes: u64,
+    /// Seconds for which a new stream recognizes an idempotent id.
+    pub stream_idmp_duration: u64,
+    /// Number of idempotent ids that a new stream keeps for each producer.
+    pub stream_idmp_maxsize: u64,
     /// Whether replies always have the fields of Redis 8 that older clients refuse.
     pub extended_replies: bool,
 
@@ -320,6 +324,8 @@ impl Default for Config {
             tracking_table_max_keys: 1_000_000,
             stream_node_max_entries: 100,
             stream_node_max_bytes: 4096,
+            stream_idmp_duration: 100,
+            stream_idmp_maxsize: 100,
             extended_replies: false,
             dir: PathBuf::from("./tandem-data"),
             databases: 16,

@@ -282,14 +282,6 @@ static GROUPS: &[Group] = &[
         "vset-force-single-threaded-execution search-* search.* ts-* bf-* bf.* cf-* json.*",
     ),
     ignored(
-        "every stream starts with 100; change it with `XCFGSET`",
-        &[
-            ("stream-idmp-duration", "100"),
-            ("stream-idmp-maxsize", "100"),
-        ],
-        "",
-    ),
-    ignored(
         "latencies are always counted; use `INFO latencystats` or the metrics",
         &[
             ("latency-tracking", "yes"),

@@ -303,6 +303,7 @@ fn unusual() -> Config {
         conflict-journal-entries 5\nconflict-journal-values no\n\
         write-throttling 1K*delay*5\nwrite-throttling-by-size 1K*delay*5\nread-throttling 1K*delay*5\n\
         aclfile u\nacllog-max-len 1\nacl-pubsub-default allchannels\ntracking-table-max-keys 0\n\
+        stream-idmp-duration 5\nstream-idmp-maxsize 6\n\
         stream-node-max-entries 7\nstream-node-max-bytes 1kb\nextended-replies yes\nrepl-backlog-size 1mb\n\
         unixsocket s\nunixsocketperm 770\ndaemonize yes\nsupervised auto\npidfile p\nmasteruser u\nsync-window-size 1\n\
         external-port-offset 10\nexternal-address a.example 1 2 3\n\

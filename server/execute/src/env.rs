@@ -13,6 +13,10 @@ pub struct Style {
     pub trim_step: usize,
     /// Most bytes in such a step (`stream-node-max-bytes`); 0 for no limit.
     pub trim_step_bytes: usize,
+    /// Seconds for which a new stream recognizes an idempotent id (`stream-idmp-duration`).
+    pub idempotence_seconds: u64,
+    /// Number of such ids for each producer (`stream-idmp-maxsize`).
+    pub idempotence_count: u64,
     /// Whether replies always have the fields that older clients refuse (`extended-replies`).
     pub has_extended_replies: bool,
 }
@@ -23,6 +27,8 @@ impl Style {
         is_script: false,
         trim_step: 100,
         trim_step_bytes: 4096,
+        idempotence_seconds: 100,
+        idempotence_count: 100,
         has_extended_replies: false,
     };
 }

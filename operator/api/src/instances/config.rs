@@ -122,7 +122,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 51] = [
+pub const LIVE_KEYS: [LiveKey; 53] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -176,6 +176,8 @@ pub const LIVE_KEYS: [LiveKey; 51] = [
         "commandlog-slow-execution-max-len",
         "128",
     ),
+    live("stream-idmp-duration", "100"),
+    live("stream-idmp-maxsize", "100"),
     live("stream-node-max-bytes", "4096"),
     live("stream-node-max-entries", "100"),
     live("sync-window-bytes", "67108864"),

@@ -21,6 +21,20 @@ pub(super) static KEYS: &[Key] = &[
         |c| c.stream_node_max_bytes.to_string()
     ),
     key!(
+        "stream-idmp-duration",
+        AtRunTime,
+        One,
+        |c, v| c.stream_idmp_duration = value::number(v, 1..=86_400)?,
+        |c| c.stream_idmp_duration.to_string()
+    ),
+    key!(
+        "stream-idmp-maxsize",
+        AtRunTime,
+        One,
+        |c, v| c.stream_idmp_maxsize = value::number(v, 1..=10_000)?,
+        |c| c.stream_idmp_maxsize.to_string()
+    ),
+    key!(
         "dir" | "db-path",
         AtStart,
         One,

@@ -4,7 +4,7 @@ use super::entry::encode;
 use super::id::StreamId;
 use super::idempotence::Idempotence;
 use super::layout::Name;
-use super::producers::{Receipt, Tally};
+use super::producers::{Receipt, Tally, configure_limits};
 use super::retire::{WRITERS_KEPT, is_retirement_due, retire_writers};
 use super::source::Source;
 use super::state::State;
@@ -187,6 +187,7 @@ pub(super) fn xadd(
     if !is_created {
         // Remove the remains of a deleted stream.
         draft.delete(key);
+        configure_limits(key, env.style, draft);
     }
     if is_retirement_due(&state) {
         retire_writers(key, &state, WRITERS_KEPT, env, draft);

@@ -5,6 +5,7 @@ use super::cursor::Cursor;
 use super::group::begin;
 use super::id::StreamId;
 use super::layout::{GroupRef, Name};
+use super::producers::configure_limits;
 use super::refuse;
 use super::state::State;
 use super::unread::RANGES_MAX;
@@ -126,6 +127,7 @@ pub(super) fn xgroup(
             if !is_created {
                 // Remove the remains of a deleted stream.
                 draft.delete(key);
+                configure_limits(key, env.style, draft);
                 state.write(key, draft);
             } else if creates {
                 // Remove the remains of a deleted group.

@@ -9,7 +9,7 @@
 use super::id::StreamId;
 use super::layout::{FieldReader, FieldWriter, Name, Writer, id_in};
 use super::view::{Stream, remove_all};
-use crate::env::Env;
+use crate::env::{Env, Style};
 use crate::refusal::Done;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -32,7 +32,7 @@ pub(crate) enum Limit {
 
 impl Limit {
     pub(crate) const ALL: [Self; 2] = [Self::Duration, Self::Size];
-    /// The value of both limits until XCFGSET changes them, as in Redis.
+    /// The value of both limits in a stream that stores no other, as in Redis.
     pub(crate) const DEFAULT: u64 = 100;
 
     /// Whether Redis allows this value.
@@ -46,6 +46,16 @@ impl Limit {
     pub(super) fn write(self, key: &[u8], value: u64, draft: &mut Draft<'_>) {
         let value = FieldWriter::default().number(value);
         draft.put(key, Kind::Stream, &Name::limit(self as u8), &value.0);
+    }
+}
+
+/// Gives a new stream the configured limits.
+pub(super) fn configure_limits(key: &[u8], style: Style, draft: &mut Draft<'_>) {
+    let values = [style.idempotence_seconds, style.idempotence_count];
+    for (limit, value) in Limit::ALL.into_iter().zip(values) {
+        if value != Limit::DEFAULT {
+            limit.write(key, value, draft);
+        }
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 const REPEAT_PERIOD: Duration = Duration::from_secs(10);
 
 /// The live keys that describe behaviour, and not one instance or its machine.
-pub const SHARED_SETTINGS: [&str; 28] = [
+pub const SHARED_SETTINGS: [&str; 30] = [
     "acl-pubsub-default",
     "acllog-max-len",
     "appendfsync",
@@ -34,6 +34,8 @@ pub const SHARED_SETTINGS: [&str; 28] = [
     "read-throttling",
     "slowlog-log-slower-than",
     "slowlog-max-len",
+    "stream-idmp-duration",
+    "stream-idmp-maxsize",
     "stream-node-max-bytes",
     "stream-node-max-entries",
     "tcp-keepalive",

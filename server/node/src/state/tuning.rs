@@ -32,6 +32,8 @@ pub(super) struct Tuning {
 pub(super) struct StyleTuning {
     trim_step: AtomicUsize,
     trim_step_bytes: AtomicUsize,
+    idempotence_seconds: AtomicU64,
+    idempotence_count: AtomicU64,
     has_extended_replies: AtomicBool,
 }
 
@@ -41,6 +43,10 @@ impl StyleTuning {
             .store(config.stream_node_max_entries, Ordering::Relaxed);
         self.trim_step_bytes
             .store(config.stream_node_max_bytes as usize, Ordering::Relaxed);
+        self.idempotence_seconds
+            .store(config.stream_idmp_duration, Ordering::Relaxed);
+        self.idempotence_count
+            .store(config.stream_idmp_maxsize, Ordering::Relaxed);
         self.has_extended_replies
             .store(config.extended_replies, Ordering::Relaxed);
     }
@@ -49,6 +55,8 @@ impl StyleTuning {
         Style {
             trim_step: self.trim_step.load(Ordering::Relaxed),
             trim_step_bytes: self.trim_step_bytes.load(Ordering::Relaxed),
+            idempotence_seconds: self.idempotence_seconds.load(Ordering::Relaxed),
+            idempotence_count: self.idempotence_count.load(Ordering::Relaxed),
             has_extended_replies: self.has_extended_replies.load(Ordering::Relaxed),
             ..Style::USUAL
         }

@@ -330,3 +330,15 @@ fn info_has_the_fields_that_dashboards_read() {
         .expect("a number");
     assert!((0.0..=100.0).contains(&percent), "{peak}");
 }
+
+#[test]
+fn new_streams_get_the_configured_limits_of_idempotence() {
+    let site = Site::start(&["--stream-idmp-duration", "7", "--stream-idmp-maxsize", "8"]);
+    let mut client = site.client();
+    for creation in ["XADD s * f v", "XGROUP CREATE s g 0 MKSTREAM"] {
+        client.line(creation);
+        let shown = client.line("XINFO STREAM s");
+        assert!(shown.contains("idmp-duration 7 idmp-maxsize 8"), "{shown}");
+        client.line("DEL s");
+    }
+}
