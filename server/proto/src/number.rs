@@ -11,8 +11,8 @@ mod hexadecimal;
 
 /// Longest float that is parsed, in bytes (`MAX_LONG_DOUBLE_CHARS` in Redis).
 const FLOAT_BYTES_MAX: usize = 5 * 1024;
-/// Range in which [`shortest`] writes no exponent.
-const WITHOUT_EXPONENT: std::ops::Range<f64> = 1e-17..1e17;
+/// Range in which [`shortest`] writes no exponent. Redis writes whole numbers up to 2^62 as integers.
+const WITHOUT_EXPONENT: std::ops::RangeInclusive<f64> = 1e-17..=(1u64 << 62) as f64;
 /// Maximum number of decimals that [`plain`] writes (`LD_STR_HUMAN` in Redis).
 pub const DECIMALS: usize = 17;
 
@@ -93,7 +93,7 @@ pub fn whole(value: f64) -> Option<i64> {
 }
 
 /// Formats a float with the fewest digits that parse back to it, and with an exponent if it is very large or very small
-/// (`1e+17`). Smaller whole numbers are written exactly.
+/// (`1e+19`). Smaller whole numbers are written exactly.
 pub fn shortest(value: f64) -> String {
     let size = value.abs();
     if value.is_finite() && value != 0.0 && !WITHOUT_EXPONENT.contains(&size) {
@@ -255,7 +255,8 @@ mod tests {
             (9_007_199_254_740_993.0, "9007199254740992"),
             (10_000_000_000_000_002.0, "10000000000000002"),
             (99_999_999_999_999_984.0, "99999999999999984"),
-            (1e17, "1e+17"),
+            (1.7e18, "1700000000000000000"),
+            (1e19, "1e+19"),
             (-1.5e300, "-1.5e+300"),
             (1e-5, "0.00001"),
             (1.25e-17, "0.0000000000000000125"),
