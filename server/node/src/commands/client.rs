@@ -68,6 +68,7 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
                 reply.ok();
             }
             b"off" => session.activity.replies = Replies::Off,
+            b"skip" if session.activity.replies == Replies::Off => {}
             b"skip" => session.activity.replies = Replies::SkipNext,
             _ => reply.error(SYNTAX),
         },

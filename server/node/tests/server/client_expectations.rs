@@ -13,6 +13,7 @@ fn client_reply_suppresses_its_own_reply_and_the_selected_ones() {
     let mut client = site.client();
     for line in [
         "CLIENT REPLY OFF",
+        "CLIENT REPLY SKIP",
         "PING one",
         "WAIT 0 10",
         "CLIENT REPLY ON",
@@ -349,4 +350,15 @@ fn the_access_to_a_key_depends_on_the_options() {
         let line = format!("COMMAND GETKEYSANDFLAGS {command}");
         assert_eq!(client.line(&line), expected, "{command}");
     }
+}
+
+#[test]
+fn the_validation_of_dumps_can_be_requested_but_not_disabled() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    client.ok(&["CONFIG", "SET", "sanitize-dump-payload", "yes"]);
+    client.fails_saying(
+        &["CONFIG", "SET", "sanitize-dump-payload", "no"],
+        "always validated",
+    );
 }
