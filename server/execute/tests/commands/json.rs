@@ -3,7 +3,6 @@
 use crate::modules::{call, run_cases};
 use crate::site::Site;
 use crate::world::shown;
-use tandem_merge::Kind;
 
 fn run(site: &mut Site, line: &str) -> String {
     shown(&call(
@@ -82,7 +81,7 @@ fn a_change_logs_little_and_a_removal_leaves_nothing() {
         );
     }
     assert_eq!(run(&mut site, "JSON.DEL j $.items"), "1");
-    assert_eq!(site.draft().element_count(b"j", Kind::Json), 2);
+    assert!(site.draft().shown_bytes(b"j") < 128);
 }
 
 #[test]
@@ -130,10 +129,7 @@ fn depth_and_the_cost_of_a_path_are_limited() {
         format!("JSON.GET j INDENT {} $", "x".repeat(1 << 20)),
         "the reply exceeds",
     );
-    fails(
-        format!("JSON.SET j $ [{}0]", "0,".repeat(2_000_000)),
-        "at most 2000000 values",
-    );
+    fails(format!("JSON.SET j $ [{}0]", "0,".repeat(2_000_000)), "OK");
 }
 
 /// Runs `JSON.DEL` on a document, and returns what is left or the error. A refused path must change nothing.
@@ -294,12 +290,21 @@ fn a_pattern_matches_or_is_refused() {
 }
 
 #[test]
-fn mset_writes_nothing_if_an_earlier_write_makes_a_path_fail() {
+fn mset_resolves_all_paths_before_it_writes() {
     let mut site = Site::new();
-    run(&mut site, r#"JSON.SET j $ ["a"]"#);
-    let reply = run(&mut site, r#"JSON.MSET k $ 1 j $[0] "(" j $[?(@=~@)] 2"#);
-    assert!(reply.contains("is invalid"), "{reply}");
-    assert_eq!(run(&mut site, "JSON.MGET j k ."), r#"["a"] (nil)"#);
+    for (writes, expected) in [
+        (r#"j $.a {"b":7} j $.a.b 1"#, r#"{"a":{"b":7},"c":[5]}"#),
+        ("j $.a 1 j $[?(@==0)] 2", r#"{"a":2,"c":[5]}"#),
+        ("j $.b 1 j $.b 2 j $.d 3", r#"{"a":0,"c":[5],"b":1,"d":3}"#),
+        ("j $.c [1,2] j $.c[-1] 3", r#"{"a":0,"c":[3,2]}"#),
+        (r#"j $.c {"0":1} j $.c[0] 3"#, r#"{"a":0,"c":{"0":3}}"#),
+        ("j $ {} j $.a 1 j $.b 2", r#"{"b":2}"#),
+        ("j $.a 1 j $.c[1] 2", r#"{"a":0,"c":[5]}"#),
+    ] {
+        run(&mut site, r#"JSON.SET j $ {"a":0,"c":[5]}"#);
+        run(&mut site, &format!("JSON.MSET {writes}"));
+        assert_eq!(run(&mut site, "JSON.GET j"), expected, "{writes}");
+    }
 
     let lines = ["JSON.SET j $ [[1],2]", "JSON.MSET j $[0] [3] j $[0][0] 4"];
     assert_eq!(site.run_as_one(&lines), b"+OK\r\n+OK\r\n");

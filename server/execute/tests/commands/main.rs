@@ -9,6 +9,7 @@ mod convergence;
 mod exports;
 mod insertion;
 mod json;
+mod json_storage;
 mod modules;
 mod replies;
 mod site;

@@ -61,7 +61,7 @@ pub(crate) fn run_cases(file: &str) {
 }
 
 /// Returns the commands with which a follower repeats the last record of `after`.
-fn commands_for_follower(before: &Site, after: &Site) -> Vec<Value> {
+pub(crate) fn commands_for_follower(before: &Site, after: &Site) -> Vec<Value> {
     described(before, after, Commands::new(usize::MAX))
 }
 

@@ -24,12 +24,24 @@ pub(crate) struct Site {
     pub(crate) wall_ms: u64,
     pub(crate) protocol: Protocol,
     pub(crate) concurrency: Concurrency,
+    /// False while an instance of release 0.1.0 is linked.
+    pub(crate) packs_json: bool,
     /// State of the random numbers.
     pub(crate) seed: u64,
     /// How many commands took the hot path.
     pub(crate) fast_count: usize,
     /// The effects of the last record.
     pub(crate) effects: Vec<u8>,
+}
+
+impl Objects for Site {
+    fn object(&self, key: &[u8]) -> Option<&Object> {
+        self.table.get(key)
+    }
+
+    fn packs_json(&self) -> bool {
+        self.packs_json
+    }
 }
 
 impl Site {
@@ -50,6 +62,7 @@ impl Site {
             wall_ms: WALL_MS,
             protocol: Protocol::Resp2,
             concurrency: Concurrency::Excluded,
+            packs_json: true,
             seed: 0x9E37_79B9_7F4A_7C15,
             fast_count: 0,
             effects: Vec::new(),
@@ -128,7 +141,7 @@ impl Site {
         let mut random = || next_random(&mut seed);
         let mut env = self.env(stamp, &mut random);
         let own = (self.sequence > 0).then_some(self.own);
-        let mut draft = Draft::new(&self.table, &self.origins, own, stamp);
+        let mut draft = Draft::new(&*self, &self.origins, own, stamp);
         for args in commands {
             let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
             let spec = command::lookup(args[0]).expect("a command of the table");
