@@ -98,10 +98,15 @@ const fn refused(reason: &'static str, shown: Shown, hidden: &'static str) -> Gr
 
 static GROUPS: &[Group] = &[
     ignored(
+        "dumps are always validated",
+        &[("sanitize-dump-payload", "yes")],
+        "",
+    ),
+    ignored(
         "every write is logged, and there are no snapshots",
         &[("save", ""), ("stop-writes-on-bgsave-error", "yes")],
         "rdbcompression rdbchecksum dbfilename rdb-del-sync-files \
-         rdb-save-incremental-fsync sanitize-dump-payload dump-path dump-prefix \
+         rdb-save-incremental-fsync dump-path dump-prefix \
          dump-expire \
          rdb-version-check rdb-key-save-delay key-load-delay use-fork allow-rdb-resize-op \
          multithread-load-enabled allow-write-during-load loading-process-events-interval-bytes \

@@ -16,6 +16,7 @@ use crate::base::machine::wall_ms;
 use crate::base::memory;
 use crate::base::publication::Topic;
 use crate::base::version::{MODULE_VERSION, REDIS_VERSION};
+use crate::state::interpreter;
 use crate::state::server::Server;
 use crate::stats::{LOG_LINES_DROPPED, Rate};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -196,6 +197,11 @@ fn about_memory(server: &Server, out: &mut String) {
     field(out, "total_system_memory_human", text::human(total));
     let (scripts, script_bytes) = server.scripts.size();
     let functions = server.functions.known();
+    let lua = interpreter::used_bytes() as u64;
+    field(out, "used_memory_lua", lua);
+    field(out, "used_memory_lua_human", text::human(lua));
+    field(out, "used_memory_vm_total", lua);
+    field(out, "used_memory_vm_total_human", text::human(lua));
     field(out, "used_memory_scripts", script_bytes);
     field(
         out,
@@ -312,6 +318,9 @@ fn about_stats(server: &Server, out: &mut String) {
     field(out, "sync_partial_err", lost);
     field(out, "expired_keys", get(&stats.expired));
     field(out, "expired_subkeys", get(&stats.expired_fields));
+    // Only the sweep counts expiries.
+    field(out, "expired_keys_active", get(&stats.expired));
+    field(out, "expired_subkeys_active", get(&stats.expired_fields));
     field(out, "evicted_keys", get(&stats.evicted_keys));
     field(out, "evicted_scripts", get(&stats.evicted_scripts));
     field(out, "evicted_clients", get(&stats.evicted_clients));

@@ -35,6 +35,10 @@ pub(super) fn about(server: &Server, out: &mut String) {
     field(out, "blocked_clients", blocked);
     let listening = clients.iter().filter(|(_, client)| client.is_listening());
     field(out, "pubsub_clients", listening.count());
+    let watching = clients
+        .iter()
+        .filter(|(_, client)| client.live.watched.load(Relaxed) > 0);
+    field(out, "watching_clients", watching.count());
     field(out, "tracking_clients", server.tracker.totals().clients);
     about_blocked(server, out);
 }
