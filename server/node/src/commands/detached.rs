@@ -20,7 +20,7 @@ use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Instant;
 use tandem_execute::{Env, Style, execute};
-use tandem_merge::EffectWriter;
+use tandem_merge::{EffectWriter, Kind};
 use tandem_proto::{CommandId, CommandSpec, Group, Protocol, Reply};
 use tandem_store::hash::hash_key;
 use tandem_store::{Access, StoreError};
@@ -39,6 +39,8 @@ pub(super) fn may_be_long(step: Step<'_>) -> bool {
     match spec.id {
         CommandId::BfLoadChunk => has_long_argument(args),
         CommandId::Restore | CommandId::RestoreAsking => args[3].first() == Some(&MODULE_DUMP),
+        CommandId::Dump => true,
+        CommandId::JsonMSet => args.len() == 4,
         _ => spec.group == Group::Json && spec.only_key(args.len()) == Some(1),
     }
 }
@@ -54,7 +56,7 @@ fn is_broad(step: Step<'_>) -> bool {
     };
     match (step.spec.id, &step.args[2..]) {
         (CommandId::JsonGet, [path]) => matches!(*path, b"$" | b".") || searches(path),
-        (CommandId::JsonGet | CommandId::JsonResp, _) => true,
+        (CommandId::JsonGet | CommandId::JsonResp | CommandId::Dump, _) => true,
         (_, rest) => rest.first().is_some_and(searches),
     }
 }
@@ -69,7 +71,10 @@ fn is_long(context: &Context<'_>, step: Step<'_>) -> Result<bool, StoreError> {
     let key = step.args[1];
     let database = database(context.server, step.database)?;
     let locked = database.lock_key(hash_key(key), key, Access::Any, context.turn.now)?;
-    locked.read(|view| view.present().is_some_and(|it| it.is_large(LONG_BYTES_MIN)))
+    locked.read(|view| {
+        view.present().is_some_and(|it| it.is_large(LONG_BYTES_MIN))
+            && view.draft().kind(key).is_some_and(Kind::is_module)
+    })
 }
 
 /// Begins or ends an attempt at a command, or runs it here if it is short.
