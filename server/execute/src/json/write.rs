@@ -102,7 +102,7 @@ fn patch(edit: &mut Edit<'_, '_>, node: &Rc<Node<'_>>, json: &[u8]) -> Result {
             (Some(member), _) => patch(edit, &member, value)?,
             (None, Shape::Null) => {}
             (None, _) => {
-                edit.add_member(node, &String::from_utf8_lossy(&name), &on_nothing(value))?
+                edit.add_member(node, &String::from_utf8_lossy(&name), &on_nothing(value))?;
             }
         }
     }
@@ -212,6 +212,9 @@ pub(super) fn del(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply
 
 /// `JSON.CLEAR key [path]`
 pub(super) fn clear(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply<'_>) -> Result {
+    if args.len() > 3 {
+        return Err(Refusal::Arity("json.clear").into());
+    }
     let path = Path::or_root(args.get(2))?;
     let cleared = call.edit(|edit| {
         let mut nodes = select(edit.document, &path)?;

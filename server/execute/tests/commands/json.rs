@@ -26,6 +26,11 @@ fn types_and_numbers_have_their_own_form_in_resp3() {
         ("JSON.TYPE j $[0]", "*1|*1|$7|integer"),
         ("JSON.NUMINCRBY j $.* 1", "*3|:2|,2.5|_"),
         ("JSON.NUMINCRBY j [0] 1", "*1|:3"),
+        ("JSON.SET j $ [[1.5,null],{},true]", "+OK"),
+        ("JSON.GET j FORMAT EXPAND", "*1|*1|*3|*2|,1.5|_|%0|#t"),
+        ("JSON.GET j FORMAT EXPAND1 $[1:] $.a", "*2|*2|$2|{}|#t|*0"),
+        ("JSON.ARRPOP j FORMAT EXPAND $ 0", "*1|*2|,1.5|_"),
+        ("JSON.ARRPOP j FORMAT STRINGS $", "*1|$4|true"),
     ]);
 }
 
