@@ -68,7 +68,7 @@ impl<'b> Decoder<'b> {
                 self.quote(content)?;
             }
             (4, _) if depth < DEPTH_MAX => {
-                self.list(*b"[]", 0..argument, |decoder, _| decoder.value(depth + 1))?
+                self.list(*b"[]", 0..argument, |decoder, _| decoder.value(depth + 1))?;
             }
             (5, _) if depth < DEPTH_MAX => self.object(argument, depth + 1)?,
             (6, _) if depth < DEPTH_MAX => self.packed(argument)?,
@@ -132,7 +132,7 @@ impl<'b> Decoder<'b> {
                 Element::Unsigned => decoder.integer(bits),
                 Element::Signed => decoder.integer((bits << unused).cast_signed() >> unused),
                 Element::Float(precision) => {
-                    decoder.float(from_bits(precision, bits), precision)?
+                    decoder.float(from_bits(precision, bits), precision)?;
                 }
             }
             Some(())

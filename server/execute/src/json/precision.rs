@@ -94,7 +94,7 @@ impl Rounding {
     fn value(&mut self, text: &[u8], out: &mut Vec<u8>) {
         match text.first() {
             Some(b'{') => join(*b"{}", children(text), out, |text, out| {
-                self.value(text, out)
+                self.value(text, out);
             }),
             Some(b'[') => self.array(text, out),
             _ => out.extend_from_slice(text),

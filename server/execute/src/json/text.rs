@@ -276,7 +276,7 @@ fn is_shortest(whole: &[u8], fraction: &[u8]) -> bool {
 fn write_distinct(object: &[u8], out: &mut Vec<u8>) {
     let members: IndexMap<&[u8], &[u8]> = children(object).collect();
     join(*b"{}", members, out, |text, out| {
-        out.extend_from_slice(text)
+        out.extend_from_slice(text);
     });
 }
 
