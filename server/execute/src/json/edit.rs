@@ -250,7 +250,7 @@ impl<'d, 'o> Edit<'d, 'o> {
         self.keep(parent)?;
         self.take(parent, node)?;
         let name = node.cell_name();
-        if matches!(node.item.home, Home::Cell(_)) || self.changes.contains(&name) {
+        if matches!(node.item.home, Home::Cell(_)) {
             self.empty_cell(parent, &name)?;
             self.changes.push(name, Change::Remove)?;
         } else if self.draft.concurrency().is_possible()

@@ -80,6 +80,29 @@ pub(super) fn outermost(mut nodes: Nodes<'_>) -> Nodes<'_> {
     distinct(nodes)
 }
 
+/// Returns the value to which the names and indexes of `node` lead in another document. As in Redis, an index also
+/// stands for the member with its digits as the name, and the other way round.
+pub(super) fn find_again<'d>(document: &'d Document<'_>, node: &Node<'_>) -> Option<Rc<Node<'d>>> {
+    let Some(parent) = &node.parent else {
+        return Some(document.root());
+    };
+    let mut step = node.item.label();
+    if parent.item.shape() == Shape::Array {
+        step = parent
+            .children()
+            .index_of(&step)?
+            .to_string()
+            .into_bytes()
+            .into();
+    }
+    let outer = find_again(document, parent)?;
+    if outer.item.shape() != Shape::Array {
+        return outer.member(&step);
+    }
+    let index = str::from_utf8(&step).ok()?.parse().ok()?;
+    Some(outer.child(outer.children().at(index)?))
+}
+
 /// Writes an array of results.
 pub(super) fn answer_all<T>(
     results: Vec<Option<T>>,

@@ -1,10 +1,10 @@
 //! `JSON.MSET`. As in Redis, it resolves all paths to names and indexes before it writes the first value.
 
 use super::changes::Changes;
-use super::document::{Document, Node};
+use super::document::Document;
 use super::edit::Edit;
 use super::failure::{Failure, Result};
-use super::matches::outermost;
+use super::matches::{find_again, outermost};
 use super::packed::Packed;
 use super::path::Path;
 use super::select::select;
@@ -13,7 +13,6 @@ use super::write::{Mode, new_member, ok_or_null, plan};
 use crate::env::Env;
 use crate::refusal::Refusal;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 use tandem_merge::Draft;
 use tandem_merge::record::{RECORD_BYTES_MAX, TooLarge};
 use tandem_proto::Reply;
@@ -99,27 +98,4 @@ fn plan_again(write: &Write<'_>, draft: &Draft<'_>, trial: &Draft<'_>) -> Result
         edit.add_member(&object, name, &write.value)?;
     }
     edit.finish()
-}
-
-/// Returns the value to which the names and indexes of `node` lead in another document. As in Redis, an index also
-/// stands for the member with its digits as the name, and the other way round.
-fn find_again<'d>(document: &'d Document<'_>, node: &Node<'_>) -> Option<Rc<Node<'d>>> {
-    let Some(parent) = &node.parent else {
-        return Some(document.root());
-    };
-    let mut step = node.item.label();
-    if parent.item.shape() == Shape::Array {
-        step = parent
-            .children()
-            .index_of(&step)?
-            .to_string()
-            .into_bytes()
-            .into();
-    }
-    let outer = find_again(document, parent)?;
-    if outer.item.shape() != Shape::Array {
-        return outer.member(&step);
-    }
-    let index = str::from_utf8(&step).ok()?.parse().ok()?;
-    Some(outer.child(outer.children().at(index)?))
 }

@@ -4,7 +4,7 @@ use super::changes::Changes;
 use super::document::{Document, Node};
 use super::edit::{Edit, whole};
 use super::failure::{Failure, Result};
-use super::matches::{Call, count, distinct, outermost};
+use super::matches::{Call, count, distinct, find_again, outermost};
 use super::packed::Packed;
 use super::path::{Path, Segment, Selector};
 use super::precision::PRECISIONS;
@@ -161,24 +161,56 @@ pub(super) fn set(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply
 pub(super) fn merge(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply<'_>) -> Result {
     let path = Path::parse(args[2])?;
     let value = Packed::parse(args[3])?;
-    let patch_all = |edit: &mut Edit<'_, '_>| {
-        let nodes = distinct(select(edit.document, &path)?);
-        let json = value.to_text();
-        edit.document
-            .spend(nodes.len().saturating_sub(1) * (json.len() / 16))?;
-        for node in nodes.iter().rev() {
-            patch(edit, node, &json)?;
-        }
-        Ok(!nodes.is_empty())
-    };
-    if holds(call.draft, call.key, Kind::Json)? && call.edit(patch_all)? {
-        reply.ok();
-        return Ok(());
+    let mut steps = plan_merge(call, &path, &value)?;
+    let mut is_done = !steps.is_empty();
+    if !is_done {
+        let changes = plan(call.draft, call.key, &path, &value, Mode::Set)?;
+        is_done = !changes.is_empty();
+        steps.push(changes);
     }
-    let changes = plan(call.draft, call.key, &path, &value, Mode::Set)?;
-    changes.apply(call.key, call.draft, call.env);
-    ok_or_null(!changes.is_empty(), reply);
+    for changes in &steps {
+        changes.apply(call.key, call.draft, call.env);
+    }
+    ok_or_null(is_done, reply);
     Ok(())
+}
+
+/// Returns the steps that patch all matches. As in Redis, a match inside another one sees the patch of that one.
+fn plan_merge(call: &Call<'_, '_, '_>, path: &Path<'_>, value: &Packed) -> Result<Vec<Changes>> {
+    let draft = &*call.draft;
+    let Some(document) = Document::open(draft, call.key)? else {
+        return Ok(Vec::new());
+    };
+    let nodes = distinct(select(&document, path)?);
+    if nodes.is_empty() {
+        return Ok(Vec::new());
+    }
+    let json = value.to_text();
+    document.spend((nodes.len() - 1) * (json.len() / 16))?;
+    if outermost(nodes.clone()).len() == nodes.len() {
+        let mut edit = Edit::new(&document, draft, call.key);
+        nodes
+            .iter()
+            .try_for_each(|node| patch(&mut edit, node, &json))?;
+        return Ok(vec![edit.finish()?]);
+    }
+    let mut trial = draft.trial([call.key]);
+    let mut steps = Vec::new();
+    for node in &nodes {
+        let changes = {
+            let current = Document::unlimited(&trial, call.key);
+            let mut edit = Edit::new(&current, &trial, call.key);
+            if let Some(target) = find_again(&current, node) {
+                patch(&mut edit, &target, &json)?;
+            }
+            edit.finish()?
+        };
+        document.spend(changes.bytes() / 16)?;
+        changes.apply(call.key, &mut trial, call.env);
+        trial.admit(&[], 0).map_err(Refusal::TooLarge)?;
+        steps.push(changes);
+    }
+    Ok(steps)
 }
 
 /// `JSON.DEL key [path]`. As in Redis 8, a document that becomes empty is deleted.

@@ -317,3 +317,11 @@ fn mset_resolves_all_paths_before_it_writes() {
     assert_eq!(run(&mut site, "JSON.MSET j $ [5] j $[1] 6"), "(nil)");
     assert_eq!(run(&mut site, "JSON.GET j"), "[5]");
 }
+
+#[test]
+fn merge_patches_outer_matches_before_inner_ones() {
+    let mut site = Site::new();
+    run(&mut site, r#"JSON.SET j $ {"a":{"a":1}}"#);
+    assert_eq!(run(&mut site, r#"JSON.MERGE j $..a {"a":5}"#), "OK");
+    assert_eq!(run(&mut site, "JSON.GET j"), r#"{"a":{"a":{"a":5}}}"#);
+}
