@@ -38,7 +38,7 @@ impl Endangered {
             match json_name(&effect) {
                 Some([]) => {}
                 Some(name) if document::has_content(name) => {
-                    prefixes.extend(before.prefix_in(name))
+                    prefixes.extend(before.prefix_in(name));
                 }
                 Some(name) => prefixes.extend(before.newly_taken(name)),
                 None => clears |= matches!(effect, Effect::Clear { .. }),
