@@ -3,6 +3,7 @@
 use crate::refusal::Refusal;
 use std::ops::Range;
 use tandem_merge::{Elements, score};
+use tandem_proto::number::parse_f64;
 
 /// A range by score. Either end is exclusive with a `(` before it.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -60,10 +61,9 @@ fn number(text: &[u8]) -> Option<f64> {
         return Some(0.0);
     }
     let text = std::str::from_utf8(text).ok()?;
-    let number: f64 = text
-        .trim_start_matches(|one| matches!(one, ' ' | '\t'..='\r'))
-        .parse()
-        .ok()?;
+    let text = text.trim_start_matches(|one| matches!(one, ' ' | '\t'..='\r'));
+    // Unlike a score, a bound may overflow or underflow.
+    let number = parse_f64(text.as_bytes()).or_else(|| text.parse().ok())?;
     (!number.is_nan()).then_some(number)
 }
 
