@@ -4,6 +4,7 @@
 use super::gateway::Gateway;
 use super::tunnel;
 use super::tunnel::Line;
+use crate::base::machine::uptime_ms;
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -30,6 +31,8 @@ pub(super) const REPORT_BYTES_MAX: usize = 16 << 20;
 struct Report {
     summaries: Vec<Summary>,
     holdings: Holdings,
+    /// Remaining time of an [upgrade](crate::earlier::upgrade). Release 0.1.0 does not send it.
+    upgrade_ms: Option<u64>,
     /// Why the sender ends the connection.
     refusal: Option<String>,
 }
@@ -59,6 +62,7 @@ async fn send_reports(gateway: &Gateway, remote: &str, line: &mut WriteHalf<Line
         let catalog = gateway.shared.instance.catalog.known();
         let mut report = Report {
             holdings: gateway.facts().own,
+            upgrade_ms: Some(gateway.shared.upgrade.remaining_ms(uptime_ms())),
             ..Report::default()
         };
         report
@@ -91,6 +95,10 @@ async fn receive_reports(
                 reason.replace(char::is_control, " ")
             );
         }
+        gateway
+            .shared
+            .upgrade
+            .note_report(report.upgrade_ms, uptime_ms());
         // All are kept, because a late write of a former gateway can replace a stored one.
         summaries.retain(|old| report.summaries.iter().all(|new| new.name != old.name));
         summaries.extend(report.summaries);

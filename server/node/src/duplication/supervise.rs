@@ -124,12 +124,8 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
         plan.remotes = catalog.usable_remotes(gateway.deployment.as_deref());
         plan.flows = catalog.flows(&facts);
     }
-    if is_gateway
-        && plan
-            .flows
-            .iter()
-            .any(|it| !facts.remotes.contains_key(&it.remote))
-    {
+    let is_absent = |remote: &String| !facts.remotes.contains_key(remote);
+    if is_gateway && plan.remotes.keys().any(is_absent) {
         shared.upgrade.note_absence(uptime_ms());
     }
     sample_lag(gateway, &plan, &facts);

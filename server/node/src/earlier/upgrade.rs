@@ -54,10 +54,24 @@ impl Upgrade {
         self.packing.defer();
     }
 
+    /// Returns the remaining time to report to another instance; 0 if no upgrade is in progress.
+    pub(crate) fn remaining_ms(&self, now_ms: u64) -> u64 {
+        let until_ms = self.until_ms.lock().unwrap_or(0);
+        until_ms.saturating_sub(now_ms + LINK_COST_MS)
+    }
+
+    /// Notes the remaining time that another instance reports. Release 0.1.0 reports none.
+    pub(crate) fn note_report(&self, remaining_ms: Option<u64>, now_ms: u64) {
+        match remaining_ms {
+            None => self.begin(now_ms),
+            Some(0) => {}
+            Some(ms) => self.extend_to(now_ms + ms.min(EXPECTED_MS)),
+        }
+    }
+
     /// Appends the message that tells a link about the upgrade, if one is in progress.
     pub(crate) fn tell(&self, now_ms: u64, out: &mut Vec<u8>) {
-        let until_ms = self.until_ms.lock().unwrap_or(0);
-        let clock_ms = until_ms.saturating_sub(now_ms + LINK_COST_MS);
+        let clock_ms = self.remaining_ms(now_ms);
         if clock_ms > 0 {
             Message::Pong {
                 asked_ms: UPGRADING,
@@ -74,7 +88,7 @@ impl Upgrade {
             clock_ms,
         } = *message
         {
-            self.extend_to(now_ms + clock_ms.min(EXPECTED_MS));
+            self.note_report(Some(clock_ms), now_ms);
         }
     }
 
@@ -91,6 +105,15 @@ impl Upgrade {
 mod tests {
     use super::*;
     use tandem_link::message::FRAME_HEAD;
+
+    #[test]
+    fn a_cluster_that_reports_no_time_runs_the_earlier_release() {
+        for (reported, is_deferred) in [(None, true), (Some(0), false), (Some(1), true)] {
+            let upgrade = Upgrade::new(Packing::default());
+            upgrade.note_report(reported, 0);
+            assert_eq!(upgrade.packing.is_deferred(), is_deferred, "{reported:?}");
+        }
+    }
 
     #[test]
     fn an_upgrade_spreads_in_a_circle_and_ends_a_minute_after_the_last_sign() {
