@@ -146,13 +146,13 @@ globals.unpack = guarded(lua.unpack, function(list, first, last)
   if first - last >= 1 then return 1, 0 end
   if not (last - first < RESULTS_MAX) then error('too many results to unpack', 3) end
   if not (first >= INDEX_MIN and last <= INDEX_MAX) then error('index out of range in unpack', 3) end
-end)
+end, 1)
 
 local function check_writable(target)
   if protected[target] then refuse_change() end
 end
-globals.setmetatable = guarded(setmetatable, check_writable)
-globals.rawset = guarded(lua.rawset, check_writable)
+globals.setmetatable = guarded(setmetatable, check_writable, 2)
+globals.rawset = guarded(lua.rawset, check_writable, 3)
 
 -- Binary chunks are rejected, because crafted bytecode can escape the sandbox.
 function globals.loadstring(text, ...)
@@ -188,8 +188,9 @@ local PLAIN, FIRST, ALL, ALL_ANCHORED = 0, 1, 2, 3
 
 -- The matcher cannot be interrupted. It also recurses as deep as the pattern is long, which could overflow the stack.
 local function check_pattern(how, text, pattern, start)
-  if type(text) == 'number' then text = tostring(text) end
-  if type(text) ~= 'string' or type(pattern) ~= 'string' or (#text < 64 and #pattern < 8) then return end
+  local kind = type(text)
+  if kind == 'number' then text = tostring(text) elseif kind ~= 'string' then return end
+  if type(pattern) ~= 'string' or (#text < 64 and #pattern < 8) then return end
   if how ~= PLAIN and #pattern > 5000 then
     if find(pattern, '[%^%$%*%+%?%.%(%[%%%-]') then error('pattern too complex', 4) end
     if how == FIRST then how = PLAIN end
@@ -232,7 +233,7 @@ tables.insert = guarded(tables.insert, function(list, position, _, _, count)
   if position and not (position >= -RESULTS_MAX and position <= INDEX_MAX) then
     error("bad argument #2 to 'insert' (position out of bounds)", 3)
   end
-end)
+end, 2)
 
 -- A sort can be stopped only while it runs Lua code.
 local function is_less(one, other) return one < other end

@@ -1,7 +1,8 @@
 //! C functions with which `sandbox.lua` guards Lua's own library, without changing its errors.
 //!
 //! - `protected` maps each read-only view to its table. `next`, `pairs` and `rawget` look through these views.
-//! - `guarded(original, check)` returns a function that runs `check`, and then a C function without upvalues.
+//! - `guarded(original, check, harmless)` returns a function that runs `check`, and then a C function without upvalues.
+//!   The check is skipped for at most `harmless` arguments, if the first has no metatable and so is no view.
 //!
 //! Unlike a `Native`, they run as Lua code does: under the memory limit, and any call may raise an error. So their
 //! frames hold nothing to drop. Each needs fewer than `LUA_MINSTACK` slots.
@@ -26,7 +27,8 @@ pub(super) unsafe fn install(thread: *mut ffi::lua_State) {
         ffi::lua_pushvalue(thread, 1);
         ffi::lua_pushcclosure(thread, next, 1);
         ffi::lua_pushvalue(thread, 2);
-        ffi::lua_pushcclosure(thread, pairs, 1);
+        ffi::lua_getfield_(thread, ffi::LUA_GLOBALSINDEX, c"next".as_ptr());
+        ffi::lua_pushcclosure(thread, pairs, 2);
         ffi::lua_setglobal(thread, c"pairs".as_ptr());
         ffi::lua_setglobal(thread, c"next".as_ptr());
         ffi::lua_setglobal(thread, c"protected".as_ptr());
@@ -59,6 +61,7 @@ unsafe fn look_through(thread: *mut ffi::lua_State) {
 unsafe extern "C-unwind" fn rawget(thread: *mut ffi::lua_State) -> c_int {
     // SAFETY: the stack holds a table and a key after `look_through`.
     unsafe {
+        ffi::luaL_checktype(thread, 1, ffi::LUA_TTABLE);
         ffi::luaL_checkany(thread, 2);
         look_through(thread);
         ffi::lua_rawget_(thread, 1);
@@ -79,10 +82,12 @@ unsafe extern "C-unwind" fn next(thread: *mut ffi::lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn pairs(thread: *mut ffi::lua_State) -> c_int {
-    // SAFETY: the upvalue is `next`.
+    // SAFETY: the upvalues are our `next` and Lua's own, which is faster.
     unsafe {
         ffi::luaL_checktype(thread, 1, ffi::LUA_TTABLE);
-        ffi::lua_pushvalue(thread, ffi::lua_upvalueindex(1));
+        let may_be_view = ffi::lua_getmetatable(thread, 1) != 0;
+        let upvalue = if may_be_view { 1 } else { 2 };
+        ffi::lua_pushvalue(thread, ffi::lua_upvalueindex(upvalue));
         ffi::lua_pushvalue(thread, 1);
         ffi::lua_pushnil(thread);
     }
@@ -90,20 +95,38 @@ unsafe extern "C-unwind" fn pairs(thread: *mut ffi::lua_State) -> c_int {
 }
 
 unsafe extern "C-unwind" fn guarded(thread: *mut ffi::lua_State) -> c_int {
-    // SAFETY: the two arguments become the upvalues.
+    // SAFETY: the three arguments become the upvalues.
     unsafe {
-        ffi::lua_settop(thread, 2);
-        ffi::lua_pushcclosure(thread, check_and_run, 2);
+        ffi::lua_settop(thread, 3);
+        ffi::lua_pushcclosure(thread, check_and_run, 3);
     }
     1
 }
 
-/// If the check returns a value, its two results replace all arguments but the first. The original runs in this frame,
-/// so its errors name the script's line, and the function as the script has called it.
+/// The original runs in this frame, so its errors name the script's line, and the function as the script has called it.
 unsafe extern "C-unwind" fn check_and_run(thread: *mut ffi::lua_State) -> c_int {
-    // SAFETY: only existing arguments are copied. The original finds only its arguments, and its free slots.
+    // SAFETY: the original finds only its arguments, and its free slots.
     unsafe {
         let count = ffi::lua_gettop(thread);
+        let harmless = ffi::lua_tonumber(thread, ffi::lua_upvalueindex(3)) as c_int;
+        if count == 0 || count > harmless || ffi::lua_getmetatable(thread, 1) != 0 {
+            ffi::lua_settop(thread, count);
+            check(thread, count);
+        }
+        match ffi::lua_tocfunction(thread, ffi::lua_upvalueindex(1)) {
+            Some(original) => original(thread),
+            None => 0,
+        }
+    }
+}
+
+/// If the check returns a value, its two results replace all arguments but the first.
+///
+/// # Safety
+/// A guarded function must be running, with only its `count` arguments on the stack.
+unsafe fn check(thread: *mut ffi::lua_State, count: c_int) {
+    // SAFETY: only existing arguments are copied.
+    unsafe {
         ffi::lua_pushvalue(thread, ffi::lua_upvalueindex(2));
         for index in 1..=count.min(CHECKED_ARGUMENTS) {
             ffi::lua_pushvalue(thread, index);
@@ -118,10 +141,6 @@ unsafe extern "C-unwind" fn check_and_run(thread: *mut ffi::lua_State) -> c_int 
             ffi::lua_insert(thread, 2);
             ffi::lua_settop(thread, 3);
             ffi::luaL_checkstack(thread, ffi::LUA_MINSTACK, c"no room".as_ptr());
-        }
-        match ffi::lua_tocfunction(thread, ffi::lua_upvalueindex(1)) {
-            Some(original) => original(thread),
-            None => 0,
         }
     }
 }
