@@ -1,10 +1,11 @@
 //! Finds the data and the commands of the source that applications would miss after a copy of its keys.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use anyhow::Result;
-use tandem_node::import::usage::{SEARCH_INDEXES, missing_commands};
+use tandem_node::import::usage::{SEARCH_INDEXES, key_refusal, missing_commands};
+use tandem_operator_core::instance_client::Endpoint;
 use tandem_operator_core::tools::compare::EXIT_DIFFERENT;
 use tandem_operator_core::view;
 use tandem_proto::Code;
@@ -15,9 +16,11 @@ use crate::exchange::{errors, field, info_field};
 use crate::keyspace::reading::{Reading, advance};
 use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Pair, Remote, Scan};
 
+const LIST_LIBRARIES: [&str; 3] = ["FUNCTION", "LIST", "WITHCODE"];
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Concern {
-    /// The source does not answer a question.
+    /// Only the user can tell whether something is missing.
     Unknown,
     /// The user has yet to bring something to the target.
     Pending,
@@ -31,7 +34,8 @@ struct Inventory {
     /// Whether it is another server than Tandem.
     is_foreign: bool,
     databases: BTreeSet<String>,
-    libraries: BTreeSet<String>,
+    libraries: BTreeMap<String, Option<Value>>,
+    users: BTreeSet<String>,
     indexes: BTreeSet<String>,
 }
 
@@ -45,11 +49,12 @@ impl Survey {
         let mut present = Inventory {
             is_foreign: server.is_some_and(|it| info_field(&it, "tandem_version").is_none()),
             databases: other_databases(target).await?.unwrap_or_default(),
-            libraries: libraries(&target.call(&["FUNCTION", "LIST"]).await?),
+            libraries: libraries(&target.call(&LIST_LIBRARIES).await?),
+            users: names_in(&[target.call(&["ACL", "USERS"]).await?]),
             indexes: BTreeSet::new(),
         };
         if present.is_foreign {
-            present.indexes = indexes(&target.call_each(&[b"FT._LIST"]).await?);
+            present.indexes = names_in(&target.call_each(&[b"FT._LIST"]).await?);
         }
         Self::against(source, &present).await
     }
@@ -58,6 +63,7 @@ impl Survey {
         let mut survey = Self::default();
         survey.check_databases(source, present).await?;
         survey.check_functions(source, present).await?;
+        survey.check_users(source, present).await?;
         survey.check_indexes(source, present).await?;
         if !present.is_foreign {
             survey.check_commands(source).await?;
@@ -76,12 +82,13 @@ impl Survey {
     }
 
     /// Prints the last words of a copy whose keys are equal.
-    pub(super) fn conclude(mut self, key_count: usize) {
-        self.0.retain(|(concern, _)| *concern != Concern::Unknown);
+    pub(super) fn conclude(&self, key_count: usize) {
         let advice = if self.0.is_empty() {
             "Clients can move now."
-        } else {
+        } else if self.has(Concern::Pending) || self.has(Concern::Unsupported) {
             "Resolve the following before you move the clients."
+        } else {
+            "Clients can move now, unless a note below applies."
         };
         view::put(&format!(
             "verified: all {key_count} keys are equal. {advice}\n"
@@ -127,9 +134,13 @@ impl Survey {
     }
 
     async fn check_functions(&mut self, source: &mut Remote, present: &Inventory) -> Result<()> {
-        let reply = source.call(&["FUNCTION", "LIST"]).await?;
-        if let Some(names) = list_missing(&libraries(&reply), &present.libraries) {
-            let text = format!("the source has functions; load them with FUNCTION LOAD: {names}");
+        let reply = source.call(&LIST_LIBRARIES).await?;
+        let mut missing = libraries(&reply);
+        missing.retain(|name, code| present.libraries.get(name) != Some(&*code));
+        if !missing.is_empty() {
+            let names = missing.into_keys().collect::<Vec<_>>().join(", ");
+            let text =
+                format!("the source has functions; load them with FUNCTION LOAD REPLACE: {names}");
             self.add(Concern::Pending, text);
         } else if is_forbidden(&reply)
             || (reply.as_error().is_some() && source.dialect.has_expiry_time)
@@ -141,9 +152,20 @@ impl Survey {
         Ok(())
     }
 
+    async fn check_users(&mut self, source: &mut Remote, present: &Inventory) -> Result<()> {
+        let mut users = names_in(&[source.call(&["ACL", "USERS"]).await?]);
+        users.remove("default");
+        if let Some(names) = list_missing(&users, &present.users) {
+            let text =
+                format!("users are not copied; create those that applications need: {names}");
+            self.add(Concern::Unknown, text);
+        }
+        Ok(())
+    }
+
     async fn check_indexes(&mut self, source: &mut Remote, present: &Inventory) -> Result<()> {
         let replies = source.call_each(&[b"FT._LIST"]).await?;
-        match list_missing(&indexes(&replies), &present.indexes) {
+        match list_missing(&names_in(&replies), &present.indexes) {
             Some(names) if present.is_foreign => {
                 let text =
                     format!("the source has search indexes; create them with FT.CREATE: {names}");
@@ -175,52 +197,71 @@ impl Survey {
 /// Runs `tandem copy --check`, which reads only the source.
 pub(super) async fn check(pair: Pair) -> Result<ExitCode> {
     let [_, (endpoint, database)] = pair.resolve()?;
-    let connection = endpoint.connect(OTHER_PASSWORD_VARIABLE).await?;
-    let mut source =
-        Remote::open(connection, (&endpoint, OTHER_PASSWORD_VARIABLE), database).await?;
+    let mut source = open(&endpoint, database).await?;
     let survey = Survey::against(&mut source, &Inventory::default()).await?;
     survey.print();
-    let mut scan = Scan::default();
-    let mut key_count = 0;
-    let mut unsupported = 0_u64;
-    while let Some(keys) = scan.next(&mut source).await? {
-        key_count += keys.len();
-        let mut readings: Vec<_> = keys.iter().map(|key| Reading::new(key)).collect();
-        // The first step reads only the type and the expiry.
-        advance(&mut source, &mut readings).await?;
-        for reading in readings {
-            if let Some(reason) = reading.failure {
-                unsupported += 1;
-                view::put(&format!(
-                    "unsupported: {}: {reason}\n",
-                    reading.key.escape_ascii()
-                ));
-            }
-        }
+    let mut unsupported = check_keys(&mut source).await?;
+    for number in other_databases(&mut source).await?.unwrap_or_default() {
+        unsupported += check_keys(&mut open(&endpoint, number.parse()?).await?).await?;
     }
-    view::put(&format!(
-        "checked the types of {key_count} keys in database {database}: {unsupported} cannot be copied\n"
-    ));
     if unsupported > 0 || survey.has(Concern::Unsupported) {
         return Ok(EXIT_DIFFERENT.into());
     }
     Ok(view::exit_code())
 }
 
+async fn open(source: &Endpoint, database: u32) -> Result<Remote> {
+    let connection = source.connect(OTHER_PASSWORD_VARIABLE).await?;
+    Remote::open(connection, (source, OTHER_PASSWORD_VARIABLE), database).await
+}
+
+/// Names the keys of one database that cannot be copied, and returns their number.
+async fn check_keys(source: &mut Remote) -> Result<u64> {
+    let mut scan = Scan::default();
+    let mut key_count = 0;
+    let mut unsupported = 0;
+    while let Some(keys) = scan.next(source).await? {
+        key_count += keys.len();
+        let mut readings: Vec<_> = keys.iter().map(|key| Reading::new(key)).collect();
+        // The first step reads only the type and the expiry.
+        advance(source, &mut readings).await?;
+        for reading in readings {
+            let key = reading.key;
+            let failure = reading
+                .failure
+                .map(|it| format!("{}: {it}", key.escape_ascii()));
+            if let Some(text) = key_refusal(key).or(failure) {
+                unsupported += 1;
+                view::put(&format!("unsupported: {text}\n"));
+            }
+        }
+    }
+    view::put(&format!(
+        "checked the types of {key_count} keys in database {}: {unsupported} cannot be copied\n",
+        source.database
+    ));
+    Ok(unsupported)
+}
+
 fn is_forbidden(reply: &Value) -> bool {
     reply.to_refusal().is_some_and(|it| it.code == Code::NoPerm)
 }
 
-/// Returns the names in a reply to `FUNCTION LIST`.
-fn libraries(reply: &Value) -> BTreeSet<String> {
-    let all = reply.as_elements().unwrap_or_default();
-    all.iter()
-        .map(|it| name(field(it, "library_name").unwrap_or(it)))
-        .collect()
+/// Returns the code of each library in a reply to [`LIST_LIBRARIES`].
+fn libraries(reply: &Value) -> BTreeMap<String, Option<Value>> {
+    let mut codes = BTreeMap::new();
+    for library in reply.as_elements().unwrap_or_default() {
+        let code = field(library, "library_code").cloned();
+        codes.insert(
+            name(field(library, "library_name").unwrap_or(library)),
+            code,
+        );
+    }
+    codes
 }
 
-/// Returns the names in replies to `FT._LIST`.
-fn indexes(replies: &[Value]) -> BTreeSet<String> {
+/// Returns the names in replies to `FT._LIST` or `ACL USERS`.
+fn names_in(replies: &[Value]) -> BTreeSet<String> {
     replies
         .iter()
         .filter_map(Value::as_elements)

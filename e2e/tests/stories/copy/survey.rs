@@ -16,8 +16,17 @@ fn a_check_names_unsupported_keys_and_commands_and_copies_nothing() -> Result<()
     let source = Instance::at(redis.port);
     run_all(source, &["SET k v"])?;
     Copying::start(source, &target, &["--check"])?.ends_with(0, &["0 cannot be copied"])?;
-    run_all(source, &["ARSET sparse 0 x", "VADD vectors VALUES 1 1 e"])?;
+    run_all(
+        source,
+        &[
+            "ARSET sparse 0 x",
+            "VADD vectors VALUES 1 1 e",
+            "MOVE vectors 2",
+        ],
+    )?;
+    source.ask::<()>(&["SET", &"k".repeat(70_000), "v"])?;
     let findings = [
+        "has 70000 bytes",
         "lacks: ARSET (1), VADD (1)",
         "unsupported: sparse",
         "unsupported: vectors",
@@ -36,12 +45,19 @@ fn clients_can_move_only_when_the_target_has_the_functions() -> Result<()> {
     let source = Instance::at(redis.port);
     let library = "#!lua name=shop\nredis.register_function('f', function() end)";
     source.ask::<()>(&["FUNCTION", "LOAD", library])?;
+    let load = |code: &str| {
+        target
+            .instance()
+            .ask::<()>(&["FUNCTION", "LOAD", "REPLACE", code])
+    };
+    load(&library.replace("'f'", "'older'"))?;
     Copying::start(source, &target, &[])?
-        .ends_with(0, &["equal. Resolve", "FUNCTION LOAD: shop"])?;
-    target
-        .instance()
-        .ask::<()>(&["FUNCTION", "LOAD", library])?;
-    Copying::start(source, &target, &[])?.ends_with(0, &["Clients can move now"])
+        .ends_with(0, &["equal. Resolve", "LOAD REPLACE: shop"])?;
+    load(library)?;
+    Copying::start(source, &target, &[])?.ends_with(0, &["Clients can move now."])?;
+    run_all(source, &["ACL SETUSER app"])?;
+    Copying::start(source, &target, &[])?
+        .ends_with(0, &["below applies.\nnote: users are not copied"])
 }
 
 #[test]

@@ -88,7 +88,7 @@ impl ImportError {
 
     /// Returns the message with its causes, in one line.
     pub(crate) fn into_line(self) -> String {
-        let text = format!("{:#}", anyhow::Error::new(self));
+        let text = format!("{:#}", anyhow::Error::new(self)).replace(":\n", ": ");
         let mut lines: Vec<&str> = text.split(['\r', '\n']).collect();
         if lines.len() > LINES_MAX {
             lines.truncate(LINES_MAX);

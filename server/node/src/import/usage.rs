@@ -1,5 +1,6 @@
-//! Finds the commands that the source of a migration has run and that Tandem lacks, from `INFO commandstats`.
+//! Finds the commands and key names that the source of a migration uses, and that Tandem does not support.
 
+use super::error::ImportError;
 use std::collections::BTreeMap;
 use tandem_proto::command::lookup;
 
@@ -26,6 +27,13 @@ const ADMINISTRATIVE: [&str; 17] = [
     "timeseries.refreshcluster",
     "trimslots",
 ];
+
+/// Returns the reason why a key of this name cannot be stored, if there is one.
+pub fn key_refusal(key: &[u8]) -> Option<String> {
+    ImportError::check_key(key)
+        .err()
+        .map(ImportError::into_line)
+}
 
 /// Returns a warning if these replies to `INFO commandstats` count calls of commands that Tandem lacks.
 pub fn missing_commands<'i>(replies: impl IntoIterator<Item = &'i str>) -> Option<String> {
