@@ -429,3 +429,18 @@ fn a_replica_announces_replaced_values_and_changed_fields() {
     ];
     assert_messages(&primary, &replica, "__subkeyspace@0__:h", &cases);
 }
+
+#[test]
+fn the_two_events_of_a_renaming_are_adjacent() {
+    let site = Site::start(&["--notify-keyspace-events", "Kgn"]);
+    let [mut client, mut listener] = [(); 2].map(|()| site.client());
+    client.line("SET a 1");
+    listener.line("PSUBSCRIBE *");
+    client.line("RENAME a b");
+    for event in ["b new", "a rename_from", "b rename_to"] {
+        assert_eq!(
+            listener.next_line(),
+            format!("[pmessage * __keyspace@0__:{event}]")
+        );
+    }
+}

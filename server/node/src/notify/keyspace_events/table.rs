@@ -69,6 +69,10 @@ impl<'k> Ran<'_, 'k> {
             let found = self.events_of_key(access, before, after).into_iter();
             events.extend(found.map(|event| KeyEvent::new(self.database, event, key)));
         }
+        if matches!(id, CommandId::Rename | CommandId::RenameNx) {
+            // Redis creates the target before it announces the renaming.
+            events.sort_by_key(|one| one.event != Event::NEW);
+        }
         events
     }
 
