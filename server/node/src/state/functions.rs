@@ -31,6 +31,26 @@ pub(crate) fn stored(locked: &Locked<'_>) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, 
     })
 }
 
+/// Whether the calls of a library restart for more locks although they have their whole database.
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Restarts {
+    /// There has been no such call.
+    #[default]
+    Unknown,
+    /// None has restarted so far.
+    Unseen,
+    /// One has flushed, or used another database.
+    Seen,
+}
+
+/// The part of a library with state that its calls use one at a time.
+#[derive(Debug, Default)]
+pub struct LibraryState {
+    /// Created by the first call. Libraries without state run in the interpreter of each thread.
+    pub interpreter: Option<Interpreter>,
+    pub restarts: Restarts,
+}
+
 /// A library that is loaded.
 #[derive(Debug)]
 pub struct KnownLibrary {
@@ -39,8 +59,7 @@ pub struct KnownLibrary {
     pub uses_undeclared_keys: AtomicBool,
     /// Whether its state is too large to be saved before each call. If so, calls lock the whole database too.
     pub has_large_state: AtomicBool,
-    /// The interpreter of a library with state, from its first call on. Other libraries run in that of each thread.
-    pub interpreter: Mutex<Option<Interpreter>, order::Library>,
+    pub state: Mutex<LibraryState, order::Library>,
 }
 
 /// A snapshot of all libraries.
@@ -86,7 +105,7 @@ impl Libraries {
             library,
             uses_undeclared_keys: AtomicBool::new(false),
             has_large_state: AtomicBool::new(false),
-            interpreter: Mutex::new(None),
+            state: Mutex::default(),
         }));
     }
 

@@ -523,6 +523,16 @@ fn a_call_with_an_undeclared_key_changes_the_state_once() {
 }
 
 #[test]
+fn calls_that_use_another_database_change_a_large_state_once() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    client.text(&["FUNCTION", "LOAD", COUNTER]);
+    for id in 1..50 {
+        assert_eq!(client.line("FCALL next 0 COPY a b DB 2"), id.to_string());
+    }
+}
+
+#[test]
 fn commands_that_would_wait_return_at_once() {
     let (primary, _replica) = primary_with_replica(&[]);
     let body = "redis.call('RPUSH', 'l', 19.99)

@@ -9,7 +9,7 @@ use crate::commands::context::Context;
 use crate::commands::script_body::Body;
 use crate::commands::step::Step;
 use crate::commands::{atomic, resolve, scripting};
-use crate::state::functions::KnownLibrary;
+use crate::state::functions::{KnownLibrary, Restarts};
 use crate::state::interpreter::{Interpreter, Limit};
 use std::sync::atomic::Ordering;
 use tandem_proto::command::CommandId;
@@ -149,8 +149,10 @@ fn call_with_state(
     host: &mut ScriptHost<'_, '_, '_, '_, '_>,
     reply: &mut Reply<'_>,
 ) -> Ended {
-    let mut slot = known.interpreter.lock();
-    let interpreter = match get_or_create(&mut slot) {
+    let mut state = known.state.lock();
+    let has_whole_database = host.has_whole_database();
+    let may_restart = !has_whole_database || state.restarts != Restarts::Unseen;
+    let interpreter = match get_or_create(&mut state.interpreter) {
         Ok(interpreter) => interpreter,
         Err(refusal) => {
             reply.refusal(&refusal);
@@ -159,7 +161,7 @@ fn call_with_state(
     };
     interpreter.set_limit(limit);
     let machine = &mut interpreter.machine;
-    if !(known.has_large_state.load(Ordering::Relaxed) && host.has_whole_database()) {
+    if may_restart || !known.has_large_state.load(Ordering::Relaxed) {
         let count = machine.save_state(&known.library, name);
         if count.is_none_or(|count| count > SAVED_VALUES_MAX) {
             known.has_large_state.store(true, Ordering::Relaxed);
@@ -167,5 +169,11 @@ fn call_with_state(
     }
     let ended = machine.call(&known.library, name, inputs, host, reply);
     interpreter.report_memory();
+    if has_whole_database {
+        state.restarts = match host.stop {
+            Some(Stop::Reach(_)) => Restarts::Seen,
+            _ => state.restarts.max(Restarts::Unseen),
+        };
+    }
     ended
 }
