@@ -24,6 +24,7 @@ pub(crate) mod likeness;
 mod literal;
 mod matches;
 mod mset;
+mod name_filter;
 pub(crate) mod packed;
 mod path;
 mod pattern;
