@@ -1,6 +1,7 @@
 //! The planned changes to the cells of a document. A command applies them last, so one that fails has changed nothing.
 
 use super::failure::Result;
+use super::name_filter;
 use super::packed::Packed;
 use super::taken::starting_with;
 use crate::env::Env;
@@ -126,6 +127,9 @@ impl Changes {
                 Part::Buckets.numbered(prefix, number),
                 Change::Share(Arc::clone(bucket)),
             )?;
+        }
+        if let Some(filter) = name_filter::build(value) {
+            self.push(Part::Buckets.numbered(prefix, 0), Change::Put(filter))?;
         }
         for (index, inner) in &value.nested {
             self.push_runs(&below_packed(prefix, *index), inner)?;

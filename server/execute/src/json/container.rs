@@ -1,5 +1,6 @@
 //! Reads the children of one object or array: the packed ones that are not taken, and those that have a cell.
 
+use super::name_filter::{self, Probe};
 use super::taken::{Taken, is_taken, starting_with};
 use super::value::{Shape, quote, unquote};
 use super::{earlier, packed, position, scan};
@@ -143,10 +144,19 @@ impl<'p, 'd> Container<'p, 'd> {
         let is_wanted = |item: &Item<'_>| matches!(item.home, Home::Packed(it) if *it == *quoted);
         match packed::counts(self.item.content.body) {
             None => self.packed_from(0).find(is_wanted),
-            Some((_, 0)) => runs_from(self.cells, self.prefix, 0).find_map(|(first, run)| {
-                let entries = (first..).zip(packed::entries(run, Shape::Object));
-                entries.map(Item::packed).find(is_wanted)
-            }),
+            Some((count, 0)) => {
+                let stored = || self.cells.value(&Part::Buckets.numbered(self.prefix, 0));
+                let filter = (count >= name_filter::MEMBERS_MIN).then(stored).flatten();
+                let probe = Probe::new(&quoted);
+                runs_from(self.cells, self.prefix, 0)
+                    .filter(|(first, _)| probe.may_be_in(filter.unwrap_or_default(), *first))
+                    .find_map(|(first, run)| {
+                        let mut entries = (first..).zip(packed::entries(run, Shape::Object));
+                        entries
+                            .find(|(_, (name, _))| **name == *quoted)
+                            .map(Item::packed)
+                    })
+            }
             Some((_, buckets)) => {
                 let name = Part::Buckets.numbered(self.prefix, packed::bucket_of(&quoted, buckets));
                 let indexes = packed::candidates(self.cells.value(&name)?, &quoted);

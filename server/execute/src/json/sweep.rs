@@ -15,6 +15,8 @@ use tandem_merge::{Draft, Elements, Kind};
 
 /// A run is written again if that halves it, and saves this many bytes.
 const SAVED_BYTES_MIN: usize = 128;
+/// Number of times that this is examined while all children of a run are taken one by one.
+const CHECKS_PER_RUN: usize = 16;
 /// One edit in this many looks for hidden cells.
 const EDITS_PER_SEARCH: u64 = 16;
 /// A search ends after this many visible cells, or when it has removed this many bytes of names.
@@ -72,10 +74,16 @@ impl Taking {
             let taken = Taken::read(cells, prefix, first..end);
             let is_gone =
                 |index: usize| taken.contains(index) || self.indexes.binary_search(&index).is_ok();
-            if (first..end).all(is_gone) {
+            let new_before = |end: usize| self.indexes.partition_point(|index| *index < end);
+            let left_before = taken.left_before(end) - taken.left_before(first);
+            let left = left_before.saturating_sub(new_before(end) - new_before(first));
+            let interval = (end - first) / CHECKS_PER_RUN + 1;
+            if left == 0 && (first..end).all(is_gone) {
                 changes.push(Part::Runs.numbered(prefix, first), Change::Remove)?;
                 removed += 1;
-            } else if let Some(run) = shrunk(run, shape, |offset| is_gone(first + offset)) {
+            } else if left / interval < left_before / interval
+                && let Some(run) = shrunk(run, shape, |offset| is_gone(first + offset))
+            {
                 changes.push(Part::Runs.numbered(prefix, first), Change::Put(run))?;
             }
         }

@@ -57,8 +57,24 @@ fn a_whole_document_logs_little_more_than_its_text() {
     for json in [records(300), numbers, members] {
         let mut site = Site::new();
         run(&mut site, &format!("JSON.SET k $ {json}"));
-        assert!(site.effects.len() < json.len() * 11 / 10);
+        assert!(site.effects.len() < json.len() * 115 / 100);
         assert_eq!(run(&mut site, "JSON.GET k"), json);
+    }
+}
+
+#[test]
+fn every_member_is_found_in_text_in_runs_by_filter_and_by_index() {
+    for count in [10, 99, 500, 1200] {
+        let mut site = Site::new();
+        let members = joined(count, |at| format!(r#""member{at}":{at}"#));
+        run(&mut site, &format!("JSON.SET k $ {{{members}}}"));
+        for at in 0..count {
+            assert_eq!(
+                run(&mut site, &format!("JSON.GET k member{at}")),
+                at.to_string()
+            );
+        }
+        assert_eq!(run(&mut site, "JSON.GET k $.member"), "[]");
     }
 }
 
