@@ -246,6 +246,11 @@ impl EffectWriter {
         self.writes_json = false;
     }
 
+    /// Makes room for effects with this size of names and values, so that a large record is not copied while it grows.
+    pub(crate) fn reserve_for(&mut self, bytes: usize) {
+        self.bytes.reserve(bytes + bytes / 4);
+    }
+
     /// Releases capacity above `bytes_max` after an unusually large record.
     pub fn shrink(&mut self, bytes_max: usize) {
         if self.bytes.capacity() > bytes_max {

@@ -17,6 +17,7 @@ use smallvec::SmallVec;
 impl Draft<'_> {
     /// Writes the net effects. A contribution that begins with this record has `start` 0.
     pub fn finish(self, out: &mut EffectWriter) {
+        out.reserve_for(self.bytes);
         if self.flushed {
             out.push(&Effect::Flush {
                 watermarks: Watermarks(&self.flush_watermarks),
