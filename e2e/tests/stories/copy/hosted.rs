@@ -119,7 +119,16 @@ fn only_a_source_with_the_right_name_gets_the_password() -> Result<()> {
 fn a_source_that_refuses_info_is_not_taken_for_a_whole_master() -> Result<()> {
     let _story = Story::begin();
     let (bus, nowhere) = (ports::free()?.to_string(), ports::free()?.to_string());
-    let node = ["--cluster-enabled", "yes", "--cluster-port", &bus];
+    let directory = tempfile::tempdir()?;
+    let path = directory.path().display().to_string();
+    let node = [
+        "--dir",
+        &path,
+        "--cluster-enabled",
+        "yes",
+        "--cluster-port",
+        &bus,
+    ];
     let mute = [&node[..], &["--rename-command", "HELLO", ""]].concat();
     for (options, code, text) in [
         (&node[..], 1, "is a node of a cluster"),
@@ -154,7 +163,7 @@ fn nodes_that_announce_addresses_may_have_the_certificate_of_the_endpoint() -> R
     let port = ports::free()?;
     let options = format!(
         "--cluster-enabled yes --cluster-port {} --cluster-announce-ip 127.0.0.1 --tls-port {port} \
-         --tls-auth-clients no --tls-cert-file {1}/tls.crt --tls-key-file {1}/tls.key",
+         --tls-auth-clients no --tls-cert-file {1}/tls.crt --tls-key-file {1}/tls.key --dir {1}",
         ports::free()?,
         public.display()
     );
