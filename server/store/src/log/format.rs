@@ -169,8 +169,11 @@ pub(super) fn append_entry(out: &mut Vec<u8>, offset: u64, class: Class, parts: 
 
 #[cold]
 fn append_in_fragments(out: &mut Vec<u8>, offset: u64, class: Class, parts: [&[u8]; 2]) -> u64 {
-    let payload = parts.concat();
-    let mut rest = payload.as_slice();
+    let [mut header, mut body] = parts;
+    let mut left = header.len() + body.len();
+    // A buffer that grew step by step would copy a large record several times.
+    let fragments_max = left / (block_room(0) - FRAGMENT_HEADER) + 3;
+    out.reserve(left + fragments_max * FRAGMENT_HEADER);
     let mut offset = offset;
     let mut first = true;
     loop {
@@ -180,26 +183,29 @@ fn append_in_fragments(out: &mut Vec<u8>, offset: u64, class: Class, parts: [&[u
             offset += room as u64;
             continue;
         }
-        let take = rest.len().min(room - FRAGMENT_HEADER);
-        let (head, tail) = rest.split_at(take);
-        let part = match (first, tail.is_empty()) {
+        let take = left.min(room - FRAGMENT_HEADER);
+        left -= take;
+        let part = match (first, left == 0) {
             (true, true) => 1,
             (true, false) => 2,
             (false, false) => 3,
             (false, true) => 4,
         };
-        let kind = class.bits() | part;
-        let crc = crc32c::crc32c_append(crc32c::crc32c(&[kind]), head);
-        out.extend_from_slice(&crc.to_le_bytes());
-        out.extend_from_slice(&(take as u16).to_le_bytes());
-        out.push(kind);
-        out.extend_from_slice(head);
+        let start = out.len();
+        let [low, high] = (take as u16).to_le_bytes();
+        out.extend_from_slice(&[0, 0, 0, 0, low, high, class.bits() | part]);
+        let from_header = take.min(header.len());
+        out.extend_from_slice(&header[..from_header]);
+        out.extend_from_slice(&body[..take - from_header]);
+        header = &header[from_header..];
+        body = &body[take - from_header..];
+        let crc = crc32c::crc32c(&out[start + KIND_AT..]);
+        out[start..start + 4].copy_from_slice(&crc.to_le_bytes());
         offset += (FRAGMENT_HEADER + take) as u64;
-        rest = tail;
-        first = false;
-        if rest.is_empty() {
+        if left == 0 {
             return offset;
         }
+        first = false;
     }
 }
 
