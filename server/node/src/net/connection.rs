@@ -465,12 +465,14 @@ impl Connection {
     /// Reads once. A short read means that the kernel has no more input (epoll(7), edge-triggered).
     pub(crate) fn read(&mut self) -> io::Result<()> {
         let held = self.input.pending().len();
-        // The buffer at most doubles. Announced sizes alone do not allocate memory.
+        // The buffer doubles only when it is full. Announced sizes alone do not allocate memory.
         let missing = match self.wait {
             Some(_) => held.next_power_of_two() - held,
             None => self.wanted.saturating_sub(held),
         };
-        let room = missing.clamp(READ_BYTES, held.max(READ_BYTES));
+        let free = self.input.bytes.len() - held;
+        let room_max = if free >= READ_BYTES { free } else { held };
+        let room = missing.clamp(READ_BYTES, room_max.max(READ_BYTES));
         let space = self.input.room(room);
         let result = loop {
             match self.socket.read(space) {
