@@ -112,6 +112,8 @@ impl Batch {
             }
             if let Flow::RetryAfter(job) = flow {
                 connection.hold = Hold::AwaitingReply;
+                // Like a throttled command, it runs before the next read.
+                connection.loaded = connection.loaded.max(1);
                 server.spawn_job(job, ticket, Arc::clone(inbox));
                 return false;
             }

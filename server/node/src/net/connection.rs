@@ -262,6 +262,7 @@ impl Connection {
         self.is_held()
             && self.closed_at.is_some_and(|at| at.elapsed() >= after)
             && !matches!(self.hold, Hold::Loading | Hold::Throttled)
+            && (self.hold != Hold::AwaitingReply || self.session.awaited.detached.is_none())
             && !self.awaits_verdict(server)
     }
 

@@ -400,10 +400,13 @@ impl Worker {
                 connection.closing = true;
             }
         }
-        let keeps_replies = connection.hold == Hold::Loading
-            || (connection.hold == Hold::Throttled && connection.has_closed());
+        let is_detached =
+            connection.hold == Hold::AwaitingReply && connection.session.awaited.detached.is_some();
+        let is_delayed = is_detached || connection.hold == Hold::Throttled;
+        let keeps_replies =
+            connection.hold == Hold::Loading || (is_delayed && connection.has_closed());
         if keeps_replies && !connection.closing {
-            // The client may have left. A failed send would discard the commands that wait for the disk.
+            // The client may have left. A failed send would discard the commands that have yet to run.
             return;
         }
         let outcome = connection.send();

@@ -1,6 +1,6 @@
 //! JSON documents and Bloom filters are ordinary keys of a server.
 
-use crate::support::{Site, converged, pair};
+use crate::support::{Site, converged, pair, until};
 
 #[test]
 fn two_masters_converge_under_random_commands_and_after_a_restart() {
@@ -79,4 +79,19 @@ fn scripts_scans_permissions_and_events_know_both_types() {
             .contains("module:name=ReJSON,ver=80800,")
     );
     client.fails_with(&["JSON\x0eGET", "j"], "ERR unknown command");
+}
+
+#[test]
+fn long_writes_run_although_their_client_has_left() {
+    let site = Site::start(&[]);
+    let mut reader = site.client();
+    let records = r#"{"id":1},"#.repeat(50_000);
+    let document = format!(r#"{{"n":0,"records":[{records}1]}}"#);
+    reader.ok(&["JSON.SET", "j", "$", &document]);
+    let mut gone = site.client();
+    // The reply to the first command provokes a reset.
+    gone.send(b"SELECT 0\r\nJSON.NUMINCRBY j $..n 1\r\nJSON.NUMINCRBY j $..n 1\r\nSET last 1\r\n");
+    drop(gone);
+    until("the last write has run", || reader.line("GET last") == "1");
+    reader.expect(&[("JSON.GET j .n", "2")]);
 }
