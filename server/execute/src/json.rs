@@ -31,6 +31,7 @@ mod pattern;
 mod position;
 mod precision;
 pub(crate) mod rdb;
+pub(crate) mod reach;
 mod read;
 pub(crate) mod render;
 pub(crate) mod replay;

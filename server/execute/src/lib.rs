@@ -55,6 +55,7 @@ pub use export::key::KeyState;
 pub use export::pieces::PieceWriter;
 pub use fast::fast;
 pub use json::likeness::{is_same_json, normalized_json};
+pub use json::reach::visits_much_json;
 pub use json::replay::restore_emptied;
 pub use keys::copy::{CopyRequest, copy_across};
 pub use keys::sort::keys_by_content;

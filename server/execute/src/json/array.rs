@@ -10,6 +10,7 @@ use super::select::{from_end, select};
 use super::value::Shape;
 use crate::argument::{integer, is};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use tandem_proto::Reply;
 
 const WANTED: &str = "not an array";
@@ -112,14 +113,18 @@ pub(super) fn pop(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply
     })
 }
 
+/// Returns the indexes that `JSON.ARRTRIM` keeps.
+pub(super) fn kept(start: i64, stop: i64, length: usize) -> Range<usize> {
+    let start = from_end(start, length).clamp(0, length as i64) as usize;
+    start..(nearest(stop, length) + 1).clamp(start, length)
+}
+
 /// `JSON.ARRTRIM key path start stop`
 pub(super) fn trim(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply<'_>) -> Result {
     let (path, start, stop) = (Path::parse(args[2])?, integer(args[3])?, integer(args[4])?);
     let lengths = call.change_each(&path, Shape::Array, |edit, array| {
         let children = array.children();
-        let length = children.len();
-        let start = from_end(start, length).clamp(0, length as i64) as usize;
-        let end = (nearest(stop, length) + 1).clamp(start, length);
+        let Range { start, end } = kept(start, stop, children.len());
         for item in children
             .starting_at(0)
             .take(start)

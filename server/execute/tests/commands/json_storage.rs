@@ -3,7 +3,9 @@
 use crate::modules::{JSON_COMMANDS, call, commands_for_follower, draw};
 use crate::site::Site;
 use crate::world::{World, shown};
+use tandem_execute::visits_much_json;
 use tandem_merge::{Concurrency, Kind};
+use tandem_proto::command;
 use tandem_proto::value::Value;
 
 /// The names and values that release 0.1.0 stores for `{"b":[1,{"c":"x"}],"a":2}`, an insertion and a new member.
@@ -242,5 +244,38 @@ fn packed_runs_behave_like_single_cells_and_reach_a_follower() {
                 assert!(run(other, "JSON.GET k") == json, "seed {seed}: {line}");
             }
         }
+    }
+}
+
+#[test]
+fn a_command_is_long_by_the_size_of_what_it_visits() {
+    let mut site = Site::new();
+    let document = format!(r#"{{"n":1,"few":[1,2],"many":{}}}"#, records(10_000));
+    run(&mut site, &format!("JSON.SET k $ {document}"));
+    for (line, is_long) in [
+        ("JSON.GET k", true),
+        ("JSON.GET k $.many", true),
+        ("JSON.GET k $..n", true),
+        ("JSON.GET k $.many[7]", false),
+        ("JSON.GET k $.few", false),
+        ("JSON.GET k $[", false),
+        ("JSON.MGET k $", true),
+        ("JSON.DEBUG MEMORY k", true),
+        ("JSON.DEBUG MEMORY k .n", false),
+        ("JSON.SET k $.many 1", true),
+        ("JSON.SET k $.n 2", false),
+        ("JSON.DEL k $.many", true),
+        ("JSON.DEL k", false),
+        (r#"JSON.MERGE k $ {"many":null}"#, true),
+        (r#"JSON.MERGE k $ {"n":2}"#, false),
+        ("JSON.ARRTRIM k $.many 0 10", true),
+        ("JSON.ARRTRIM k $.many 1 -1", false),
+        ("JSON.ARRTRIM k $.n 0 0", false),
+        ("JSON.ARRAPPEND k $.many 1", false),
+    ] {
+        let args: Vec<_> = line.split(' ').map(str::as_bytes).collect();
+        let id = command::lookup(args[0]).unwrap().id;
+        let found = visits_much_json(id, &args, b"k", &site.draft());
+        assert_eq!(found, is_long, "{line}");
     }
 }

@@ -19,7 +19,7 @@ use crate::state::read_slots::Extent;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Instant;
-use tandem_execute::{Env, Style, execute};
+use tandem_execute::{Env, Style, execute, visits_much_json};
 use tandem_merge::{EffectWriter, Kind};
 use tandem_proto::{CommandId, CommandSpec, Group, Protocol, Reply};
 use tandem_store::hash::hash_key;
@@ -41,6 +41,8 @@ pub(super) fn may_be_long(step: Step<'_>) -> bool {
         CommandId::Restore | CommandId::RestoreAsking => args[3].first() == Some(&MODULE_DUMP),
         CommandId::Dump => true,
         CommandId::JsonMSet => args.len() == 4,
+        CommandId::JsonMGet => args.len() == 3,
+        CommandId::JsonDebug => args.len() > 2,
         _ => spec.group == Group::Json && spec.only_key(args.len()) == Some(1),
     }
 }
@@ -49,31 +51,34 @@ fn has_long_argument(args: &[&[u8]]) -> bool {
     args.iter().any(|word| word.len() >= LONG_BYTES_MIN)
 }
 
-/// Whether a command probably visits most of its document.
-fn is_broad(step: Step<'_>) -> bool {
-    let searches = |path: &&[u8]| {
-        path.iter().any(|byte| b"*?:".contains(byte)) || path.windows(2).any(|pair| pair == b"..")
-    };
-    match (step.spec.id, &step.args[2..]) {
-        (CommandId::JsonGet, [path]) => matches!(*path, b"$" | b".") || searches(path),
-        (CommandId::JsonGet | CommandId::JsonResp | CommandId::Dump, _) => true,
-        (_, rest) => rest.first().is_some_and(searches),
+/// Returns the index of the only key of a command that [may be long](may_be_long).
+fn key_index(id: CommandId) -> usize {
+    match id {
+        CommandId::JsonDebug => 2,
+        _ => 1,
     }
 }
 
 fn is_long(context: &Context<'_>, step: Step<'_>) -> Result<bool, StoreError> {
-    if has_long_argument(step.args) {
+    let Step { spec, args, .. } = step;
+    if has_long_argument(args) {
         return Ok(true);
     }
-    if !is_broad(step) {
+    if spec.group != Group::Json && spec.id != CommandId::Dump {
         return Ok(false);
     }
-    let key = step.args[1];
+    let key = args[key_index(spec.id)];
     let database = database(context.server, step.database)?;
     let locked = database.lock_key(hash_key(key), key, Access::Any, context.turn.now)?;
     locked.read(|view| {
-        view.present().is_some_and(|it| it.is_large(LONG_BYTES_MIN))
-            && view.draft().kind(key).is_some_and(Kind::is_module)
+        if !view.present().is_some_and(|it| it.is_large(LONG_BYTES_MIN)) {
+            return false;
+        }
+        let draft = view.draft();
+        match spec.id {
+            CommandId::Dump => draft.kind(key).is_some_and(Kind::is_module),
+            id => visits_much_json(id, args, key, &draft),
+        }
     })
 }
 
@@ -142,10 +147,11 @@ fn finish(
     } = context;
     let Step { spec, args, .. } = step;
     let database = database(server, step.database)?;
-    let mut locked = database.lock_one(args[1], turn.now)?;
+    let key = args[key_index(spec.id)];
+    let mut locked = database.lock_one(key, turn.now)?;
     // A read may show any moment since its request, but a cache must not get a value after its invalidation.
     let must_be_current = spec.is_write() || session.caching.tracking.is_some();
-    if must_be_current && !locked.is_at(args[1], &outcome.version)? {
+    if must_be_current && !locked.is_at(key, &outcome.version)? {
         return Ok(None);
     }
     let notifier = &server.frontend.notifier;
@@ -202,7 +208,8 @@ impl Attempt {
         let mut effects = EffectWriter::default();
         let mut has_only_repeats = false;
         let words = self.words;
-        let key = database(server, self.circumstances.database)?.detach(&words[1], present.now)?;
+        let name = &words[key_index(self.spec.id)];
+        let key = database(server, self.circumstances.database)?.detach(name, present.now)?;
         let version = key.read(|mut draft| {
             let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
             execute(self.spec, &args, &mut draft, &mut env, &mut reply);
