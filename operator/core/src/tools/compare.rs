@@ -71,7 +71,7 @@ impl Comparison<'_> {
         );
         let numbers = (self.here.1, self.there.1);
         (self.here.1, self.there.1) = (stored(&here, numbers.0), stored(&there, numbers.1));
-        if have_common_origin(&self.here.vector(here), &self.there.vector(there)) {
+        if share_an_origin(&self.here.vector(here), &self.there.vector(there)) {
             self.is_same_document = None;
         }
         let mut is_connected = true;
@@ -217,7 +217,7 @@ impl Comparison<'_> {
     }
 }
 
-fn have_common_origin(here: &[VvRow], there: &[VvRow]) -> bool {
+fn share_an_origin(here: &[VvRow], there: &[VvRow]) -> bool {
     here.iter().any(|ours| {
         there
             .iter()
