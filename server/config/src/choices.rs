@@ -22,6 +22,17 @@ pub enum AppendFsync {
     No,
 }
 
+/// When keys that are only on the disk are read past the kernel's page cache.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DirectReads {
+    /// While that cache would be of little use.
+    Auto,
+    /// Whenever it is possible.
+    Yes,
+    /// Never.
+    No,
+}
+
 /// Behaviour before the instance is assigned a role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BootRole {

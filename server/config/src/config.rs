@@ -1,7 +1,9 @@
 //! The values of all keys, and their defaults.
 
 use crate::address::{Address, BindAddress};
-use crate::choices::{AppendFsync, AuthClients, BootRole, LogLevel, OnLostPlace, Supervised};
+use crate::choices::{
+    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnLostPlace, Supervised,
+};
 use crate::events::EventClasses;
 use crate::output::ClientsBound;
 use crate::output::OutputBufferLimits;
@@ -119,6 +121,8 @@ pub struct Config {
     /// Limit of the logs as a percentage of the space that would be free without them. Beyond it,
     /// files are purged even if a receiver needs them. 100 disables the limit.
     pub binlog_space_percent: u32,
+    /// When reads bypass the page cache.
+    pub direct_reads: DirectReads,
     /// Bytes per second at which all files are verified in the background; 0 disables that.
     pub scrub_rate: u64,
     /// Bytes per second at which the data is compared with that of receivers; 0 disables that.
@@ -338,6 +342,7 @@ impl Default for Config {
             expire_logs_nums: 10,
             binlog_size_max: 0,
             binlog_space_percent: 50,
+            direct_reads: DirectReads::Auto,
             scrub_rate: 8 << 20,
             audit_rate: 4 << 20,
             conflict_journal_entries: 10_000,

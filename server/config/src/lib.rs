@@ -42,7 +42,9 @@ mod throttling;
 mod value;
 
 pub use address::{Address, BindAddress};
-pub use choices::{AppendFsync, AuthClients, BootRole, LogLevel, OnLostPlace, Supervised};
+pub use choices::{
+    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnLostPlace, Supervised,
+};
 pub use config::Config;
 pub use error::{ConfigError, Origin, SetError};
 pub use events::EventClasses;

@@ -292,7 +292,7 @@ fn unusual() -> Config {
         client-output-buffer-limit normal 1mb 2 3\ndir \"/some where/#1\"\ndatabases 3\n\
         maxmemory 123456789\nmaxmemory-clients 5%\nscrub-rate 1mb\naudit-rate 1mb\nappendfsync no\nbinlog-file-size 2mb\nexpire-logs-days 1\n\
         maxmemory-policy volatile-ttl\nmaxdata 9gb\nmaxmemory-samples 9\nlfu-log-factor 1\nlfu-decay-time 0\n\
-        expire-logs-nums 2\nbinlog-size-max 9gb\nbinlog-space-percent 60\n\
+        expire-logs-nums 2\ndirect-reads no\nbinlog-size-max 9gb\nbinlog-space-percent 60\n\
         requirepass \":a \\\" '#\\n\"\nmasterauth \"\\\\x\"\n\
         server-id 127\ncluster-id 00112233445566778899aabbccddeeff00112233\nboot-role waiting\n\
         double-master-ip ::2\ndouble-master-port 7002\ndouble-master-server-id 126\n\

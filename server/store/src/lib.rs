@@ -1,6 +1,7 @@
 //! Log, stripes, trees, recovery and resync of the databases of one instance.
 
 mod agenda;
+mod aio;
 pub mod background;
 pub mod cells;
 pub mod checked_json;
@@ -9,6 +10,7 @@ mod commit_point;
 pub mod conflicts;
 pub mod counts;
 pub mod database;
+mod direct;
 pub mod disk;
 mod due;
 pub mod earlier;
@@ -42,6 +44,7 @@ mod unsaved;
 pub mod usage;
 
 pub use database::{Access, Database, KeyView, Locked, LockedKey, LockedView, Options, Receipt};
+pub use direct::DirectReader;
 pub use error::{ResyncError, StoreError};
 pub use listener::Listener;
 pub use lsn::{AtomicLsn, Lsn};

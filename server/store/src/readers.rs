@@ -1,13 +1,13 @@
 //! Threads that read from the disk in parallel, and the latency measurement that decides when they are used.
 //!
-//! The default seccomp profiles of container runtimes forbid `io_uring`, so the depth of the disk's queue comes from
-//! threads. They cost two context switches per read, which is more than a read from the page cache.
+//! Reads through the page cache need threads: AIO waits for them, and the default seccomp profiles of container runtimes
+//! forbid `io_uring`. A thread costs two context switches per read, which is more than a hit in the page cache.
 
 use crate::background::lower_priority;
 use std::cell::Cell;
 use std::collections::VecDeque;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Once};
 use std::time::Duration;
 use tandem_lock::{Condvar, Mutex, MutexGuard};
 
@@ -26,6 +26,8 @@ const CACHED_LOOKUP_US: u64 = 25;
 const SLOW_US: u64 = 200;
 /// Upper limit of `excess_us`, so that about a thousand fast lookups bring it back to 0.
 const EXCESS_US_MAX: u64 = 1000 * CACHED_LOOKUP_US;
+/// Longest reported duration of a lookup that includes waits for a core, which must not look like a slow disk for ever.
+const QUEUED_LOOKUP_MAX: Duration = Duration::from_micros(20 * CACHED_LOOKUP_US);
 
 thread_local! {
     /// Upper limit for the duration of one lookup that this thread reports.
@@ -34,11 +36,23 @@ thread_local! {
 
 pub(crate) type Task = Box<dyn FnOnce() + Send>;
 
+/// The way that a lookup takes when it reads ahead.
+#[derive(Clone, Copy)]
+pub(crate) enum Way {
+    Direct,
+    Cached,
+    Threaded,
+}
+
 /// The readers of a process.
 #[derive(Default)]
 pub(crate) struct Readers {
     /// Running total of the microseconds by which lookups exceeded `CACHED_LOOKUP_US`. Faster ones reduce it.
     excess_us: AtomicU64,
+    /// Number of lookups, by [`Way`].
+    counts: [AtomicU64; 3],
+    /// Whether the kernel has refused direct reads since the last successful one.
+    is_direct_refused: AtomicBool,
     state: Mutex<State>,
     signal: Condvar,
 }
@@ -92,11 +106,44 @@ impl Readers {
         (excess.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update)).ok();
     }
 
+    /// Notes how long a successful direct read took.
+    pub(crate) fn note_direct(&self, took: Duration) {
+        self.note(took.min(QUEUED_LOOKUP_MAX));
+        if self.is_direct_refused() {
+            self.is_direct_refused.store(false, Ordering::Relaxed);
+        }
+    }
+
+    /// Notes that direct reads are not available.
+    pub(crate) fn note_refusal(&self, error: &std::io::Error) {
+        static LOGGED: Once = Once::new();
+        self.is_direct_refused.store(true, Ordering::Relaxed);
+        LOGGED.call_once(|| {
+            tracing::info!(
+                error = error as &dyn std::error::Error,
+                "direct reads are not available; threads read from the disk instead"
+            );
+        });
+    }
+
+    pub(crate) fn is_direct_refused(&self) -> bool {
+        self.is_direct_refused.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn count(&self, way: Way, lookups: usize) {
+        self.counts[way as usize].fetch_add(lookups as u64, Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_of(&self, way: Way) -> u64 {
+        self.counts[way as usize].load(Ordering::Relaxed)
+    }
+
     /// Runs the tasks in parallel. Drops them if no thread can be started.
     pub(crate) fn start(self: &Arc<Self>, tasks: Vec<Task>) {
         if tasks.is_empty() {
             return;
         }
+        self.count(Way::Threaded, tasks.len());
         let mut state = self.state.lock();
         state.queued += tasks.len();
         state.queue.push_back(tasks.into_iter());
@@ -126,8 +173,7 @@ impl Readers {
     fn work(self: &Arc<Self>) {
         // Clients whose keys are in memory come first.
         lower_priority();
-        // A reader often waits for a core, which must not look like a slow disk for ever.
-        REPORTED_MAX.set(Duration::from_micros(20 * CACHED_LOOKUP_US));
+        REPORTED_MAX.set(QUEUED_LOOKUP_MAX);
         let mut state = self.state.lock();
         state.called -= 1;
         loop {

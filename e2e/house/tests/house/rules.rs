@@ -211,9 +211,11 @@ const MAY_USE_FILES: &[&str] = &[
     // An export is streamed to its temporary file, and syncs before and after the rename.
     "cli/src/export.rs",
     // The directory of a tree is not simulated.
+    "server/store/src/aio.rs",
     "server/store/src/tree/engine.rs",
     "server/store/src/tree/writeback.rs",
     "server/store/src/tree/guide.rs",
+    "server/store/src/tree/guide/at_hand.rs",
     "server/store/src/tree/guide/parts.rs",
     "server/store/src/tree/health.rs",
     "server/store/src/tree/scrub.rs",

@@ -122,7 +122,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 53] = [
+pub const LIVE_KEYS: [LiveKey; 54] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -149,6 +149,7 @@ pub const LIVE_KEYS: [LiveKey; 53] = [
     live("maxmemory-policy", "noeviction"),
     live("maxmemory-samples", "5"),
     live("maxmemory-clients", "auto"),
+    live("direct-reads", "auto"),
     live("scrub-rate", "8mb"),
     live("audit-rate", "4mb"),
     live("conflict-journal-entries", "10000"),

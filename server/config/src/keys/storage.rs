@@ -1,7 +1,7 @@
 //! Keys of the databases and their logs.
 
 use super::Change::{AtRunTime, AtStart};
-use super::words::FSYNC_WORDS;
+use super::words::{DIRECT_READS_WORDS, FSYNC_WORDS};
 use super::{Key, Read, key, read, show};
 use crate::value::{self, GIB, MIB};
 
@@ -61,6 +61,13 @@ pub(super) static KEYS: &[Key] = &[
         One,
         |c, v| c.appendfsync = value::choice(v, FSYNC_WORDS)?,
         |c| show::word(FSYNC_WORDS, c.appendfsync)
+    ),
+    key!(
+        "direct-reads",
+        AtRunTime,
+        One,
+        |c, v| c.direct_reads = value::choice(v, DIRECT_READS_WORDS)?,
+        |c| show::word(DIRECT_READS_WORDS, c.direct_reads)
     ),
     key!(
         "binlog-file-size",

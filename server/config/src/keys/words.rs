@@ -1,8 +1,13 @@
 //! Spellings of the values of keys that offer a choice.
 
-use crate::{AppendFsync, AuthClients, BootRole, LogLevel, OnLostPlace, Supervised};
+use crate::{AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnLostPlace, Supervised};
 use tandem_acl::DefaultChannels;
 
+pub(super) const DIRECT_READS_WORDS: &[(&str, DirectReads)] = &[
+    ("auto", DirectReads::Auto),
+    ("yes", DirectReads::Yes),
+    ("no", DirectReads::No),
+];
 pub(super) const FSYNC_WORDS: &[(&str, AppendFsync)] = &[
     ("always", AppendFsync::Always),
     ("everysec", AppendFsync::EverySec),

@@ -16,9 +16,11 @@ use crate::state::server::Server;
 use crate::stats::Stats;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tandem_config::DirectReads;
 use tandem_store::Unsaved;
 use tandem_store::disk::Space;
 use tandem_store::hash::{SLICES, STRIPES};
+use tandem_store::tree::Bypass;
 
 /// Fraction of the budget above which dirty objects are written.
 const DIRTY_PART: usize = 4;
@@ -63,7 +65,9 @@ pub(crate) fn run(server: &Server) {
         let engine = &instance.store.engine;
         engine.limit_filters(memory::filter_bytes_max(total));
         let budget = memory::beside_filters(total, engine.filter_bytes());
-        let target = memory::unload_target(total, budget, memory::resident_bytes());
+        let resident = memory::resident_bytes();
+        engine.set_bypass(bypass(instance, resident));
+        let target = memory::unload_target(total, budget, resident);
         let objects = write_dirty(instance, budget as usize, &mut small);
         let writing = if objects.is_writing {
             objects.unsaved_bytes
@@ -97,6 +101,18 @@ pub(crate) fn run(server: &Server) {
         } else {
             PERIOD
         };
+    }
+}
+
+/// Returns when reads bypass the page cache, which can have the memory that the process leaves.
+fn bypass(instance: &Instance, resident_bytes: u64) -> Bypass {
+    let setting = instance.config.read().direct_reads;
+    match setting {
+        DirectReads::No => Bypass::Never,
+        DirectReads::Yes => Bypass::Always,
+        DirectReads::Auto => {
+            Bypass::Beyond(memory::available().bytes.saturating_sub(resident_bytes))
+        }
     }
 }
 

@@ -2,7 +2,8 @@
 //! keys from the disk or into the processor's cache, then runs them in order.
 
 use super::connection::{Connection, Hold};
-use crate::base::inbox::{Inbox, Message};
+use super::loading::Loading;
+use crate::base::inbox::Inbox;
 use crate::base::log_limiter::LogLimiter;
 use crate::commands;
 use crate::commands::Flow;
@@ -16,8 +17,8 @@ use std::sync::Arc;
 use std::time::Instant;
 use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
-use tandem_store::Access;
 use tandem_store::cells::{Cells, ReadAhead};
+use tandem_store::{Access, DirectReader};
 
 /// Largest number of commands per batch: about as many cache misses as a core can handle at a time.
 const COMMANDS_MAX: usize = 16;
@@ -26,11 +27,12 @@ const COMMANDS_MAX: usize = 16;
 const ARGS_KEPT: usize = 1024;
 const SIDE_BYTES_KEPT: usize = 16 << 10;
 
-/// Buffers for parsed commands, which are reused.
+/// Buffers for parsed commands, which are reused, and the lookups of the commands that wait for the disk.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
     commands: [Parsing; COMMANDS_MAX],
     count: usize,
+    pub(super) reader: DirectReader<Loading>,
 }
 
 #[derive(Debug, Default)]
@@ -213,10 +215,10 @@ impl Batch {
         self.count > 0
     }
 
-    /// Holds the connection while other threads read the keys of its commands. Returns false if all are in memory.
+    /// Holds the connection while the keys of its commands are read. Returns false if all are in memory.
     #[cold]
     fn begin_loading(
-        &self,
+        &mut self,
         server: &Server,
         connection: &mut Connection,
         inbox: &Arc<Inbox>,
@@ -250,14 +252,9 @@ impl Batch {
         if lists.is_empty() || !session.user.login.is_valid() {
             return false;
         }
-        // The list that ends last wakes the connection.
-        let address = Arc::new((Arc::clone(inbox), session.ticket()));
-        for (share, ahead) in std::iter::repeat_n(address, lists.len()).zip(lists) {
-            ahead.start(move || {
-                if let Some((inbox, ticket)) = Arc::into_inner(share) {
-                    inbox.send(Message::Loaded(ticket));
-                }
-            });
+        let waiter = Arc::new(Loading::new(inbox, session.ticket()));
+        for ahead in lists {
+            ahead.start(&mut self.reader, &waiter);
         }
         (connection.hold, connection.loaded) = (Hold::Loading, self.count);
         true

@@ -1,6 +1,7 @@
 //! An I/O thread with its connections and its event loop.
 
 mod buffers;
+mod cold_keys;
 mod messages;
 mod throttled;
 mod waiting;
@@ -158,6 +159,7 @@ impl Worker {
                 self.serve(index);
             }
             self.resume_writers();
+            self.load_keys();
             self.end_turn();
             if self.housekept.elapsed() >= HOUSEKEEPING {
                 self.housekept = Instant::now();

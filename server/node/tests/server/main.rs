@@ -16,6 +16,7 @@ mod clocks;
 mod commands;
 mod compact;
 mod conflicts;
+mod direct_reads;
 mod elections;
 mod encrypted;
 mod eviction;

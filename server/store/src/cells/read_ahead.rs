@@ -4,9 +4,9 @@
 //! or that could not be read, needs no handling here, and the memory stays within the size of the caches.
 
 use super::{Cells, is_replacement};
+use crate::direct::{DirectReader, start_on_threads};
 use crate::hash::{hash_key, slice_of, stripe_of};
-use crate::readers::Task;
-use crate::tree::{ReadScope, RowKey, Tree};
+use crate::tree::{Lookup, ReadScope, RowKey};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tandem_merge::{CellId, Effect, EffectReader, RecordHeader, Wanted};
@@ -18,22 +18,6 @@ pub struct ReadAhead<'c> {
     rows: Vec<Lookup>,
     /// How long to wait for a stripe before its key is left out. A script may hold the lock for long.
     patience: Duration,
-}
-
-/// A row, and a stub that makes it unnecessary.
-#[derive(Debug, PartialEq, Eq)]
-struct Lookup {
-    row: RowKey,
-    stub: Option<RowKey>,
-}
-
-impl Lookup {
-    /// Brings the stub or the row into the cache.
-    fn run(&self, tree: &Tree) {
-        if !self.stub.as_ref().is_some_and(|stub| tree.read_ahead(stub)) {
-            tree.read_ahead(&self.row);
-        }
-    }
 }
 
 impl Cells {
@@ -111,15 +95,14 @@ impl ReadAhead<'_> {
         self.rows.is_empty()
     }
 
-    /// Begins to read. Any thread may call `done` afterwards.
-    pub fn start(mut self, done: impl FnOnce() + Send + Sync + 'static) {
-        let shared = Arc::new((self.cells.tree(), OnDrop(Some(done))));
+    /// Begins to read. Each lookup holds the waiter until it has ended.
+    pub fn start<W: Send + Sync + 'static>(
+        mut self,
+        reader: &mut DirectReader<W>,
+        waiter: &Arc<W>,
+    ) {
         self.rows.dedup();
-        let task = |lookup: Lookup| -> Task {
-            let shared = Arc::clone(&shared);
-            Box::new(move || lookup.run(&shared.0))
-        };
-        (self.cells.readers).start(self.rows.into_iter().map(task).collect());
+        reader.add(&self.cells.tree(), self.rows, waiter);
     }
 
     /// Reads, and waits until that is done.
@@ -127,18 +110,8 @@ impl ReadAhead<'_> {
         self.rows.dedup();
         if self.rows.len() > 1 {
             let (sender, ended) = mpsc::channel::<()>();
-            self.start(move || drop(sender));
+            start_on_threads(&self.cells.tree(), self.rows, &Arc::new(sender));
             ended.recv().ok();
-        }
-    }
-}
-
-struct OnDrop<F: FnOnce()>(Option<F>);
-
-impl<F: FnOnce()> Drop for OnDrop<F> {
-    fn drop(&mut self) {
-        if let Some(done) = self.0.take() {
-            done();
         }
     }
 }

@@ -9,9 +9,23 @@ use super::caches::Caches;
 use super::error::TreeError;
 use super::files::Files;
 use super::memory::MemoryTrees;
+use super::page_cache::Bypass;
 use super::rows::Rows;
 use crate::disk::Disk;
-use crate::readers::Readers;
+use crate::readers::{Readers, Way};
+
+/// How rows are read ahead, and the number of lookups that have taken each way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadReport {
+    /// Whether blocks that the page cache lacks are read directly at present.
+    pub is_direct: bool,
+    /// Lookups that ended after a direct read.
+    pub direct: u64,
+    /// Lookups that needed neither the disk nor another thread.
+    pub cached: u64,
+    /// Lookups that were passed to other threads.
+    pub threaded: u64,
+}
 
 /// Resources that all trees of a process share: block cache, open files and reading threads.
 #[derive(Clone)]
@@ -60,6 +74,25 @@ impl Engine {
     pub fn limit_filters(&self, bytes: u64) {
         if let Backend::Files(caches) = &self.backend {
             caches.pinned_bytes_max.store(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// Sets when rows are read past the page cache. The default is never.
+    pub fn set_bypass(&self, bypass: Bypass) {
+        if let Backend::Files(caches) = &self.backend {
+            caches.page_cache.set_bypass(bypass);
+        }
+    }
+
+    /// Describes the reading ahead of all trees.
+    pub fn read_report(&self) -> ReadReport {
+        let is_bypassed =
+            matches!(&self.backend, Backend::Files(caches) if caches.is_page_cache_bypassed());
+        ReadReport {
+            is_direct: is_bypassed && !self.readers.is_direct_refused(),
+            direct: self.readers.count_of(Way::Direct),
+            cached: self.readers.count_of(Way::Cached),
+            threaded: self.readers.count_of(Way::Threaded),
         }
     }
 

@@ -3,10 +3,12 @@
 //! lsm-tree caches each block of rows, where it displaces filters and indexes although the object is then kept in its
 //! stripe.
 
+mod at_hand;
 mod filter;
 mod parts;
 mod row_at;
 
+pub(crate) use at_hand::{Arrived, BlockPlace, Obstacle};
 pub(super) use filter::Probe;
 
 use super::caches::Caches;
@@ -39,6 +41,8 @@ pub(crate) struct Guide {
     is_suspect: AtomicBool,
     /// Read on first use. `None` for a table that an earlier release has written in one part.
     layout: OnceLock<Option<Layout>>,
+    /// The unit of direct reads, once the table was opened for them.
+    direct_alignment: OnceLock<u32>,
     /// Whether the stored list may name the table. If not, dropping this removes the file.
     is_listed: AtomicBool,
     /// Whether the table is left to its last reader, which may be a thread that serves clients.
@@ -51,6 +55,7 @@ impl Drop for Guide {
     fn drop(&mut self) {
         // A removed file holds its space until it is closed.
         self.caches.descriptors.remove_for_table(&self.id);
+        self.caches.descriptors.remove_for_blob_file(&self.id);
         self.caches
             .table_bytes
             .fetch_sub(self.file_bytes(), Ordering::Relaxed);
@@ -82,6 +87,14 @@ pub(super) fn rows_of(block: Block) -> Vec<InternalValue> {
     rows
 }
 
+/// Returns the first entry of an index block that ends with this key or a higher one.
+fn first_from(index: &IndexBlock, key: &[u8]) -> Option<KeyedBlockHandle> {
+    let mut entries = index.iter();
+    entries.seek(key, SeqNo::MAX);
+    let entry = entries.next()?;
+    Some(entry.materialize(index.as_slice()))
+}
+
 impl Guide {
     pub(super) fn new(table: Table, id: GlobalTableId, caches: &Arc<Caches>) -> Self {
         let is_plain = table.metadata.data_block_compression == CompressionType::None;
@@ -91,6 +104,7 @@ impl Guide {
             caches: Arc::clone(caches),
             is_suspect: AtomicBool::new(false),
             layout: OnceLock::new(),
+            direct_alignment: OnceLock::new(),
             is_listed: AtomicBool::new(false),
             is_left_to_readers: AtomicBool::new(false),
             is_ingested: AtomicBool::new(is_plain),
@@ -191,14 +205,8 @@ impl Guide {
         Ok(IndexBlock::new(self.cached(handle, compression)?))
     }
 
-    /// Returns the first entry of an index block that ends with this key or a higher one.
     fn seek(&self, index: BlockHandle, key: &[u8]) -> Result<Option<KeyedBlockHandle>> {
-        let index = self.index(index)?;
-        let mut entries = index.iter();
-        entries.seek(key, SeqNo::MAX);
-        Ok(entries
-            .next()
-            .map(|entry| entry.materialize(index.as_slice())))
+        Ok(first_from(&self.index(index)?, key))
     }
 
     fn read(&self, key: &[u8], handle: BlockHandle) -> Result<Option<InternalValue>> {
@@ -207,6 +215,11 @@ impl Guide {
             return Ok(DataBlock::new(rows).point_read(key, SeqNo::MAX));
         }
         let rows = Block::from_file(&*self.file()?, handle, compression)?;
+        Ok(self.row_in(key, handle, rows))
+    }
+
+    /// Returns the row of a key from a block that was just read, and caches the block if it is needed again.
+    fn row_in(&self, key: &[u8], handle: BlockHandle, rows: Block) -> Option<InternalValue> {
         let row = DataBlock::new(rows.clone()).point_read(key, SeqNo::MAX);
         // A long row that was read ahead reaches its command through the cache.
         let is_long = |row: &InternalValue| key.len() + row.value.len() > ROW_BYTES_MAX;
@@ -217,7 +230,7 @@ impl Guide {
                 .cache
                 .insert_block(self.id, handle.offset(), rows);
         }
-        Ok(row)
+        row
     }
 
     fn layout(&self) -> Result<Option<&Layout>> {

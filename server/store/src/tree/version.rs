@@ -6,11 +6,11 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use lsm_tree::table::filter::standard_bloom::Builder;
-use lsm_tree::{Slice, TableId};
+use lsm_tree::{InternalValue, Slice, TableId};
 use smallvec::SmallVec;
 
 use super::fetched::Fetched;
-use super::guide::{Guide, Probe};
+use super::guide::{Arrived, Guide, Obstacle, Probe};
 use super::list::{Cursor, List, ListedRun};
 use super::piece::Piece;
 use super::sorted_keys::{Needle, SortedKeys};
@@ -224,6 +224,10 @@ impl Version {
         self.tables.values()
     }
 
+    pub(super) fn table(&self, id: TableId) -> Option<&Arc<Guide>> {
+        self.tables.get(&id)
+    }
+
     pub(super) fn has_table(&self, id: TableId) -> bool {
         self.tables.contains_key(&id)
     }
@@ -240,13 +244,37 @@ impl Version {
 
     /// Searches a row by its key, and the hash of that for the filters.
     pub(super) fn search(&self, key: &[u8], hash: u64) -> lsm_tree::Result<Option<Found<'_>>> {
+        self.search_with(key, hash, |table, probe| {
+            if !probe.may_match().inspect_err(|_| table.suspect())? {
+                return Ok(None);
+            }
+            table.get(key).inspect_err(|_| table.suspect())
+        })
+    }
+
+    /// Like [`search`](Self::search), but stops where it would have to wait for the disk.
+    pub(super) fn search_at_hand(
+        &self,
+        key: &[u8],
+        hash: u64,
+        arrived: &[Arrived],
+    ) -> Result<Option<Found<'_>>, Obstacle> {
+        self.search_with(key, hash, |table, probe| table.get_at_hand(probe, arrived))
+    }
+
+    /// Calls `get` for the tables whose range includes the key, newest first, until it returns a row.
+    #[inline]
+    fn search_with<E>(
+        &self,
+        key: &[u8],
+        hash: u64,
+        get: impl Fn(&Guide, &Probe<'_>) -> Result<Option<InternalValue>, E>,
+    ) -> Result<Option<Found<'_>>, E> {
         let needle = Needle::new(key);
         for runs in self.directories.chunks(PROBES_MAX) {
             let tables = tables_at(runs, &needle);
             for (probe, &table) in probes(&tables, &needle, hash).iter().zip(&tables) {
-                if probe.may_match().inspect_err(|_| table.suspect())?
-                    && let Some(row) = table.get(key).inspect_err(|_| table.suspect())?
-                {
+                if let Some(row) = get(table, probe)? {
                     let exists = !row.is_tombstone();
                     return Ok(exists.then_some(Found {
                         value: row.value,

@@ -6,7 +6,6 @@ use crate::base::publication::Publication;
 use crate::commands::end_departed_subscriptions;
 use crate::instance::patience::Stake;
 use crate::net::admit::admit;
-use crate::net::connection::Hold;
 use crate::net::socket::has_left;
 use crate::state::session::Session;
 use std::ops::RangeInclusive;
@@ -43,11 +42,7 @@ impl Worker {
                 }
                 Message::RetryAt(ticket, position, time) => self.retry_at(ticket, position, time),
                 Message::Loaded(ticket) => {
-                    let connection = self.connections.get_mut(ticket.index);
-                    if let Some(connection) = connection
-                        .filter(|one| one.session.ticket() == ticket && one.hold == Hold::Loading)
-                    {
-                        connection.hold = Hold::Open;
+                    if self.end_loading(ticket) {
                         self.again.push(ticket.index);
                     }
                 }

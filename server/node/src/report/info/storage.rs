@@ -1,4 +1,4 @@
-//! The fields of `INFO persistence` about tables, compaction, throttling, expiry and audits, over all databases.
+//! The fields of `INFO persistence` about tables, compaction, reads, throttling, expiry and audits, over all databases.
 
 use super::text::field;
 use crate::state::server::Server;
@@ -21,6 +21,13 @@ pub(super) fn about(server: &Server, out: &mut String) {
     field(out, "compaction_written_bytes", written.sum::<u64>());
     let step = reports.iter().map(|it| it.longest_step.as_millis()).max();
     field(out, "compaction_step_max_ms", step.unwrap_or(0));
+
+    let reads = instance.store.engine.read_report();
+    let method = if reads.is_direct { "direct" } else { "threads" };
+    field(out, "disk_read_method", method);
+    field(out, "disk_lookups_direct", reads.direct);
+    field(out, "disk_lookups_cached", reads.cached);
+    field(out, "disk_lookups_threaded", reads.threaded);
 
     field(
         out,

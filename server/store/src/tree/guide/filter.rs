@@ -27,9 +27,9 @@ const WINDOW_BYTES: u64 = 64 << 10;
 /// A lookup in one table. It is begun in several tables at once, so that their cache misses overlap.
 pub(crate) struct Probe<'g> {
     guide: &'g Guide,
-    needle: &'g Needle<'g>,
-    hash: u64,
-    pinned: Option<&'g [u8]>,
+    pub(super) needle: &'g Needle<'g>,
+    pub(super) hash: u64,
+    pub(super) pinned: Option<&'g [u8]>,
 }
 
 impl Probe<'_> {
@@ -47,7 +47,7 @@ impl Probe<'_> {
     }
 }
 
-fn matches(bits: &[u8], hash: u64) -> Result<bool> {
+pub(super) fn matches(bits: &[u8], hash: u64) -> Result<bool> {
     Ok(StandardBloomFilterReader::new(bits)?.contains_hash(hash))
 }
 
@@ -111,7 +111,7 @@ impl Guide {
         matches(&self.cached(part, CompressionType::None)?.data, hash)
     }
 
-    fn may_pin(&self, part: BlockHandle) -> bool {
+    pub(super) fn may_pin(&self, part: BlockHandle) -> bool {
         let mut budget = self.caches.pinned_bytes_max.load(Ordering::Relaxed);
         if !self.is_ingested.load(Ordering::Relaxed) {
             budget -= budget / NEW_TABLES_PART;
