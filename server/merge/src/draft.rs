@@ -7,6 +7,7 @@
 //! [`direct`] is the hot path: it produces the same effects for single commands, without an overlay.
 
 mod addition;
+mod amendments;
 mod ascending;
 mod copy;
 pub mod direct;
@@ -32,10 +33,9 @@ pub use ordered::{Authors, Elements};
 pub use ttl::ObservedTtl;
 
 use crate::cell::counter::Amount;
-use crate::collection::rows::Rows;
 use crate::concurrency::Concurrency;
 use crate::effect::{Kind, Number};
-use crate::object::Object;
+use crate::object::{Object, Walk};
 use crate::origin::{Dot, Origin, OriginIndex, Origins};
 
 use crate::record::{RECORD_BYTES_MAX, TooLarge};
@@ -336,25 +336,20 @@ impl<'o> Draft<'o> {
         key: &[u8],
         kind: Kind,
     ) -> impl Iterator<Item = (&'a [u8], Cow<'a, [u8]>)> + 'a {
-        let shown = self.kind(key) == Some(kind);
-        let pending = self.keys.get(key).filter(|_| shown);
-        let base = if shown && pending.is_none() {
-            self.base(key)
-        } else {
-            None
-        };
-        let plain = base
-            .into_iter()
-            .flat_map(move |base| base.elements(kind, self.now, self.origins));
-        let string = pending
-            .filter(|_| kind == Kind::String)
-            .and_then(|_| self.string(key));
-        let plain = plain.chain(string.map(|value| (&[][..], value)));
-        let view = pending
-            .filter(|_| kind != Kind::String)
-            .map(|pending| pending.view(kind, self.origins).shown());
-        let rows = view.into_iter().flat_map(Rows::iter);
-        plain.chain(rows.map(|row| (row.name, Cow::Borrowed(row.value))))
+        if self.kind(key) != Some(kind) {
+            return Walk::empty();
+        }
+        match self.keys.get(key) {
+            Some(_) if kind == Kind::String => {
+                let string = self.string(key).map(|value| (&b""[..], value));
+                Walk::Computed(Box::new(string.into_iter()))
+            }
+            Some(pending) => Walk::of_tree(pending.view(kind, self.origins).shown()),
+            None => match self.base(key) {
+                Some(base) => base.walk(kind, self.now, self.origins),
+                None => Walk::empty(),
+            },
+        }
     }
 
     /// Returns the number of visible elements, or 0 if the key has another type.

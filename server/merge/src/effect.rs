@@ -372,11 +372,24 @@ impl<'a> EffectReader<'a> {
 
     /// Whether the next effect omits its key, because it is that of the last one.
     #[inline]
-    pub(crate) fn has_more_on_key(&self) -> bool {
+    pub fn has_more_on_key(&self) -> bool {
         self.reader
             .rest()
             .first()
             .is_some_and(|tag| tag & SAME_KEY != 0)
+    }
+
+    /// Returns the cell and the value of the next effect, if that is a valid put on the same key without watermarks.
+    #[inline]
+    pub(crate) fn next_put(&mut self) -> Option<(CellId<'a>, &'a [u8])> {
+        let mut reader = self.reader;
+        if reader.byte("effect op") != Ok(PUT | SAME_KEY) {
+            return None;
+        }
+        let cell = CellId::decode(&mut reader).ok()?;
+        let value = reader.prefixed("value").ok()?;
+        self.reader = reader;
+        Some((cell, value))
     }
 
     /// Returns the next effect if it and `last` put or remove elements of one type of one key, without watermarks. An

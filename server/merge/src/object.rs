@@ -3,6 +3,7 @@
 //! An [`Object`] takes two words. A plain string or counter (`packed`) and a small collection (`small`) are each one
 //! allocation that holds key, dots and values. Any other object is a boxed `General`.
 
+mod build;
 mod copy;
 mod disk;
 mod earlier;
@@ -22,6 +23,7 @@ mod table;
 mod tally;
 mod tally_slot;
 mod view;
+mod walk;
 mod writes;
 
 pub use crate::cell::counter::Entry;
@@ -37,6 +39,7 @@ pub use summary::Summary;
 
 pub(crate) use general::{TtlDot, TypeDot};
 pub(crate) use table::Table;
+pub(crate) use walk::{Shown, Walk};
 
 use crate::cell::Cell;
 use crate::codec::DecodeError;
@@ -259,7 +262,12 @@ impl Object {
     }
 
     /// Converts to the most compact form that can hold the state.
+    #[inline]
     fn settle(general: Box<General>) -> Self {
+        let is_large = |table: &Table| table.kind != Kind::String && table.shown().is_tree();
+        if general.tables.first().is_some_and(is_large) {
+            return Self(Repr::General(general));
+        }
         let bytes = match general.to_scalar() {
             _ if off(Rule::Packing) => None,
             Some(scalar) => Some(scalar.pack(general.store_flags)),

@@ -10,9 +10,11 @@
 
 mod check;
 mod convert;
+mod run;
 mod slots;
 mod splice;
 
+pub(crate) use run::Run;
 pub(crate) use splice::Splice;
 
 use super::order::{Order, Target};
@@ -41,6 +43,8 @@ const LISTED_BYTES_MAX: usize = 12;
 const ROW_HEAD_MAX: usize = 48;
 /// Cache lines that hold the keys and ends of a full leaf.
 const FETCHED_LINES: usize = 12;
+/// Number of names up to which comparing all of them takes less than hashing a few.
+const SCANNED_MAX: usize = 24;
 const KEYED: u8 = 1;
 const WIDE: u8 = 2;
 const SLOTTED: u8 = 4;
@@ -346,6 +350,16 @@ impl<'a> Leaf<'a> {
             let other = self.name(*index);
             other.last() == name.last() && other == name
         })
+    }
+
+    /// Returns the index of the element at a target.
+    #[inline]
+    pub(crate) fn find(self, target: &Target<'_>) -> Option<usize> {
+        if !self.is_keyed() && self.len <= SCANNED_MAX && matches!(target.order, Order::Hash) {
+            self.scan(target.name)
+        } else {
+            self.search(target).ok()
+        }
     }
 
     #[inline]

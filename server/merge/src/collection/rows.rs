@@ -21,6 +21,7 @@ mod residency;
 pub use branch::Subtree;
 pub(crate) use builder::RowsBuilder;
 pub(crate) use disk::NewNode;
+pub(crate) use iter::Places;
 pub(crate) use redot::Redot;
 
 use super::leaf::{Leaf, LeafRow, SHARED_BYTES};
@@ -180,16 +181,14 @@ impl Rows {
     #[inline]
     pub(crate) fn find(&self, target: &Target<'_>) -> Option<LeafRow<'_>> {
         let leaf = self.leaf(self.leaf_node(target));
-        leaf.search(target)
-            .ok()
-            .map(|index| self.dotted(leaf.row(index)))
+        leaf.find(target).map(|index| self.dotted(leaf.row(index)))
     }
 
     /// Returns the value of the element at a target.
     #[inline]
     pub(crate) fn value(&self, target: &Target<'_>) -> Option<&[u8]> {
         let leaf = self.leaf(self.leaf_node(target));
-        leaf.search(target).ok().map(|index| leaf.pair(index).1)
+        leaf.find(target).map(|index| leaf.pair(index).1)
     }
 
     /// Returns the bytes of the target's leaf without touching them; empty if the leaf is not in memory.

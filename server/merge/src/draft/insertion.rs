@@ -4,6 +4,7 @@ use super::Draft;
 use super::pending::Pending;
 use super::roster::{LISTED_MAX, Place, Stored};
 use crate::effect::{EffectWriter, Kind};
+use crate::object::Shown;
 use crate::origin::Origins;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -53,25 +54,54 @@ impl Draft<'_> {
         key: &[u8],
         kind: Kind,
     ) -> impl Iterator<Item = (&'a [u8], Cow<'a, [u8]>)> + 'a {
-        let mut elements = self.elements(key, kind);
-        let mut sorted = Vec::new();
-        if self.has_insertion_order(key, kind) {
-            let pending = self.keys.get(key);
-            let stored = Stored {
-                object: pending.map_or_else(|| self.base(key), |pending| pending.base_of(kind)),
-                now: self.now,
-                origins: self.origins,
-            };
-            let place = stored.places();
-            sorted.extend(elements.by_ref().map(|(name, value)| {
-                let added = pending.and_then(|pending| pending.touched(kind, name)?.added);
-                let place = added.map_or_else(|| place(name), Place::Drafted);
-                (place, name, value)
-            }));
-            sorted.sort_unstable_by_key(|(place, name, _)| (*place, *name));
+        let is_sorted = self.has_insertion_order(key, kind);
+        let mut unsorted = (!is_sorted).then(|| self.elements(key, kind));
+        let mut sorted = is_sorted.then(|| self.sorted_fields(key).into_iter());
+        std::iter::from_fn(move || match &mut sorted {
+            Some(sorted) => sorted.next().map(|(_, field)| field),
+            None => unsorted.as_mut()?.next(),
+        })
+    }
+
+    /// Returns the fields of a hash in the order of their places.
+    fn sorted_fields<'a>(&'a self, key: &[u8]) -> Vec<(Place, Shown<'a>)> {
+        let kind = Kind::Hash;
+        let count = self.element_count(key, kind);
+        let mut fields = Vec::with_capacity(count);
+        if count == 0 {
+            return fields;
         }
-        let sorted = sorted.into_iter().map(|(_, name, value)| (name, value));
-        sorted.chain(elements)
+        let pending = self.keys.get(key);
+        let stored = Stored {
+            object: pending.map_or_else(|| self.base(key), |pending| pending.base_of(kind)),
+            now: self.now,
+            origins: self.origins,
+        };
+        let place = stored.places();
+        let mut add = |name: &'a [u8], value: Cow<'a, [u8]>| {
+            let added = pending.and_then(|pending| pending.touched(kind, name)?.added);
+            let place = added.map_or_else(|| place(name), Place::Drafted);
+            fields.push((place, (name, value)));
+        };
+        match pending.filter(|pending| pending.cells[kind as usize].len() <= count) {
+            // The order is made here, so a changed copy of the hash is not needed.
+            Some(pending) => {
+                let is_kept = |(name, _): &Shown<'_>| pending.touched(kind, name).is_none();
+                for (name, value) in stored.fields().filter(is_kept) {
+                    add(name, value);
+                }
+                for (name, _) in pending.cells[kind as usize].iter() {
+                    if let Some(value) = pending.read(kind, name, self.origins) {
+                        add(name, value);
+                    }
+                }
+            }
+            None => self
+                .elements(key, kind)
+                .for_each(|(name, value)| add(name, value)),
+        }
+        fields.sort_unstable_by_key(|(place, (name, _))| (*place, *name));
+        fields
     }
 
     /// Calls `each` with the elements [by insertion](Self::by_insertion). A large collection that the draft has not

@@ -9,10 +9,17 @@ const FEW_MAX: usize = 16;
 /// A short name needs no allocation.
 type Name = SmallVec<[u8; 32]>;
 
+/// Returns the length of a name with its last byte, because names often share a prefix.
+#[inline]
+fn tag(name: &[u8]) -> u32 {
+    (name.len() as u32) << 8 | u32::from(name.last().copied().unwrap_or(0))
+}
+
 /// At most one of the two parts has entries.
 #[derive(Debug, Clone)]
 pub(crate) struct NameMap<V> {
-    few: Vec<(Name, V)>,
+    /// Each name has its [`tag`], so that a search compares hardly any names.
+    few: Vec<(u32, Name, V)>,
     #[expect(
         clippy::box_collection,
         reason = "a draft has many maps, most of them empty"
@@ -38,16 +45,16 @@ impl<V> NameMap<V> {
 
     #[inline]
     fn position(&self, name: &[u8]) -> Option<usize> {
-        // Names often share a prefix.
-        let is_it = |known: &[u8]| known.last() == name.last() && known == name;
-        self.few.iter().position(|(known, _)| is_it(known))
+        let wanted = tag(name);
+        let mut few = self.few.iter();
+        few.position(|(tag, known, _)| *tag == wanted && **known == *name)
     }
 
     #[inline]
     pub(crate) fn get(&self, name: &[u8]) -> Option<&V> {
         match &self.many {
             Some(many) => many.get(name),
-            None => self.position(name).map(|at| &self.few[at].1),
+            None => self.position(name).map(|at| &self.few[at].2),
         }
     }
 
@@ -57,7 +64,7 @@ impl<V> NameMap<V> {
 
     pub(crate) fn get_mut(&mut self, name: &[u8]) -> Option<&mut V> {
         match self.position(name) {
-            Some(at) => Some(&mut self.few[at].1),
+            Some(at) => Some(&mut self.few[at].2),
             None => self.many.as_mut()?.get_mut(name),
         }
     }
@@ -66,24 +73,25 @@ impl<V> NameMap<V> {
     #[inline]
     pub(crate) fn get_or_insert(&mut self, name: &[u8], create: impl FnOnce() -> V) -> &mut V {
         if let Some(at) = self.position(name) {
-            return &mut self.few[at].1;
+            return &mut self.few[at].2;
         }
         if self.few.len() == FEW_MAX {
-            self.many = Some(Box::new(
-                std::mem::take(&mut self.few).into_iter().collect(),
-            ));
+            let few = std::mem::take(&mut self.few).into_iter();
+            let entries = few.map(|(_, name, value)| (name, value));
+            self.many = Some(Box::new(entries.collect()));
         }
         if let Some(many) = &mut self.many {
             return many.entry(Name::from_slice(name)).or_insert_with(create);
         }
-        let at = self.few.partition_point(|(known, _)| **known < *name);
-        self.few.insert(at, (Name::from_slice(name), create()));
-        &mut self.few[at].1
+        let at = self.few.partition_point(|(_, known, _)| **known < *name);
+        let entry = (tag(name), Name::from_slice(name), create());
+        self.few.insert(at, entry);
+        &mut self.few[at].2
     }
 
     pub(crate) fn remove(&mut self, name: &[u8]) -> Option<V> {
         match self.position(name) {
-            Some(at) => Some(self.few.remove(at).1),
+            Some(at) => Some(self.few.remove(at).2),
             None => self.many.as_mut()?.remove(name),
         }
     }
@@ -100,7 +108,7 @@ impl<V> NameMap<V> {
         let (mut few, mut many) = (self.few.iter(), self.many.as_ref().map(|many| many.iter()));
         std::iter::from_fn(move || match &mut many {
             Some(many) => many.next().map(|(name, value)| (&**name, value)),
-            None => few.next().map(|(name, value)| (&**name, value)),
+            None => few.next().map(|(_, name, value)| (&**name, value)),
         })
     }
 }

@@ -5,7 +5,7 @@
 use super::Draft;
 use super::addition::Addition;
 use super::name_map::NameMap;
-use super::pending::{Pending, Reference, Touched};
+use super::pending::{Pending, Reference, Touched, kinds};
 use super::ttl::ObservedTtl;
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Watermarks};
 use crate::object::{Object, Observed};
@@ -68,9 +68,8 @@ impl Draft<'_> {
 impl Pending<'_> {
     /// Iterates over the types that have written elements.
     fn written(&self) -> impl Iterator<Item = (Kind, &NameMap<Touched>)> {
-        Kind::ALL
-            .into_iter()
-            .zip(&self.cells)
+        kinds(self.used)
+            .map(|kind| (kind, &self.cells[kind as usize]))
             .filter(|(_, cells)| !cells.is_empty())
     }
 
@@ -89,22 +88,13 @@ impl Pending<'_> {
     /// Returns value and deadline if the net change is that of a single `SET`.
     fn is_set(&self) -> Option<(&[u8], Stamp)> {
         let strings = &self.cells[Kind::String as usize];
-        let count = || self.cells.iter().map(NameMap::len).sum::<usize>();
+        let count = || self.written().map(|(_, cells)| cells.len()).sum::<usize>();
         if !self.is_cleared || self.types != Kind::String.bit() || count() != 1 {
             return None;
         }
         let value = strings.get(&[][..])?.put.as_deref()?;
         Some((value, self.ttl?))
     }
-}
-
-/// Iterates over a bit set of types.
-fn kinds(mut set: u16) -> impl Iterator<Item = Kind> {
-    std::iter::from_fn(move || {
-        let kind = Kind::from_u8(set.trailing_zeros() as u8)?;
-        set &= set - 1;
-        Some(kind)
-    })
 }
 
 struct KeyEffects<'a, 'o> {

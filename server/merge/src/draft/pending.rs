@@ -64,6 +64,8 @@ pub(crate) struct Pending<'o> {
     pub(crate) ttl: Option<Stamp>,
     /// Written elements, by type.
     pub(crate) cells: [NameMap<Touched>; Kind::ALL.len()],
+    /// Bit set of the indexes at which `cells` or `gain` may have been changed. It seldom has more than one.
+    pub(super) used: u16,
     /// Further written elements of a Bloom filter. An entry of the same name in `cells` is newer.
     loaded: Option<Box<Ascending>>,
     /// Removed ranges of the base's list or stream, as the names of their first and last elements.
@@ -72,9 +74,11 @@ pub(crate) struct Pending<'o> {
     pub(super) cut_kind: Option<Kind>,
     /// Encoded patches to the base's string, or to an empty one. Writing the whole value discards them.
     pub(crate) patches: Patches,
-    /// The visible elements as the transaction sees them. Built on the first ordered read and updated from then on, so
-    /// a transaction that only writes never copies the collection.
+    /// The visible elements as the transaction sees them. Built for the first read that amendments cannot serve, and
+    /// updated from then on, so most transactions never copy the collection.
     pub(super) view: OnceCell<Box<Table>>,
+    /// Number of amendments that ordered reads have placed so far.
+    pub(super) placed: std::cell::Cell<usize>,
     /// Number of the base's fields that have expired.
     expired: OnceCell<usize>,
     /// Change in the number of visible elements relative to the base, by type.
@@ -99,6 +103,15 @@ pub(super) fn bytes_of(name: &[u8], cell: &Touched) -> usize {
     name.len() + cell.put.as_ref().map_or(0, Vec::len)
 }
 
+/// Iterates over a bit set of types.
+pub(super) fn kinds(mut set: u16) -> impl Iterator<Item = Kind> {
+    std::iter::from_fn(move || {
+        let kind = Kind::from_u8(set.trailing_zeros() as u8)?;
+        set &= set - 1;
+        Some(kind)
+    })
+}
+
 impl<'o> Pending<'o> {
     pub(crate) fn new(base: Option<&'o Object>, now: Stamp, origins: &Origins) -> Self {
         Self {
@@ -115,11 +128,13 @@ impl<'o> Pending<'o> {
             types: 0,
             ttl: None,
             cells: [const { NameMap::new() }; Kind::ALL.len()],
+            used: 0,
             loaded: None,
             cuts: Vec::new(),
             cut_kind: None,
             patches: Patches::default(),
             view: OnceCell::new(),
+            placed: std::cell::Cell::new(0),
             gain: [0; Kind::ALL.len()],
             fields_added: 0,
             bytes: 0,
@@ -261,7 +276,7 @@ impl<'o> Pending<'o> {
             && self.types == 0
             && self.swept == 0
             && !self.is_cleared
-            && self.gain.iter().all(|gain| *gain >= 0)
+            && kinds(self.used).all(|kind| self.gain[kind as usize] >= 0)
         {
             return self.base?.kind_after(self.hide, origins);
         }
@@ -270,21 +285,18 @@ impl<'o> Pending<'o> {
             let kind = Kind::from_u8(self.types.trailing_zeros() as u8)?;
             return (self.count(kind, origins) > 0).then_some(kind);
         }
+        // Writing another type would have cleared the key, or written a type cell.
+        if self.types == 0
+            && self.swept == 0
+            && let Some(base) = self.base
+            && let Some(only) = base.kind_after(self.hide, origins)
+            && !base.has_other_type(only)
+        {
+            return self.has_visible(only, origins).then_some(only);
+        }
         let mut best = None;
         for kind in Kind::ALL.into_iter().filter(|kind| kind.owner() == *kind) {
-            let visible = if let Some(view) = self.view_of(kind) {
-                !view.shown().is_empty()
-            } else if self.base_of(kind).is_none() {
-                self.gain[kind as usize] > 0
-            } else if self.gain[kind as usize] >= 0 {
-                self.gain[kind as usize] > 0
-                    || self
-                        .base_of(kind)
-                        .is_some_and(|base| base.has_visible(kind, self.hide))
-            } else {
-                self.count(kind, origins) > 0
-            };
-            if !visible {
+            if !self.has_visible(kind, origins) {
                 continue;
             }
             // A type written by this transaction is newer than any other.
@@ -301,6 +313,17 @@ impl<'o> Pending<'o> {
             }
         }
         best.map(|(kind, _)| kind)
+    }
+
+    /// Whether any element of a type is visible.
+    fn has_visible(&self, kind: Kind, origins: &Origins) -> bool {
+        let gain = self.gain[kind as usize];
+        match (self.view_of(kind), self.base_of(kind)) {
+            (Some(view), _) => !view.shown().is_empty(),
+            (None, None) => gain > 0,
+            (None, Some(base)) if gain >= 0 => gain > 0 || base.has_visible(kind, self.hide),
+            (None, Some(_)) => self.count(kind, origins) > 0,
+        }
     }
 
     pub(crate) fn visible_deadline(&self, now: Stamp) -> Option<Stamp> {
@@ -354,6 +377,7 @@ impl<'o> Pending<'o> {
         } else {
             self.is_visible(kind, element, origins)
         };
+        self.used |= 1 << kind as u8;
         let cell = self.cells[kind as usize].get_or_insert(element, || {
             self.bytes += element.len();
             Touched::default()
@@ -377,7 +401,9 @@ impl<'o> Pending<'o> {
         self.swept = 0;
         self.types = 0;
         self.ttl = None;
-        self.cells.iter_mut().for_each(NameMap::clear);
+        for kind in kinds(std::mem::take(&mut self.used)) {
+            self.cells[kind as usize].clear();
+        }
         self.loaded = None;
         self.cuts.clear();
         self.cut_kind = None;
@@ -424,7 +450,7 @@ impl<'o> Pending<'o> {
             self.swept |= kind.bit();
         }
         self.types &= kind.bit();
-        for other in Kind::ALL.into_iter().filter(|other| other.owner() != kind) {
+        for other in kinds(self.used).filter(|other| other.owner() != kind) {
             let cells = &mut self.cells[other as usize];
             if !cells.is_empty() {
                 self.bytes -= cells

@@ -60,6 +60,7 @@ impl Pending<'_> {
             && self.cells[kind as usize].is_empty();
         // Changing a view would copy a path of the stored tree.
         if let Some(base) = self.base_of(kind).filter(|_| is_as_stored) {
+            self.used |= 1 << kind as u8;
             self.gain[kind as usize] -= range.len().cast_signed();
             return self.note_cut(&base.view(kind, self.now, origins), range, origins);
         }

@@ -11,7 +11,7 @@
 use crate::cell::{Sibling, rank};
 use crate::collection::order::name_hash;
 use crate::effect::{CellId, Effect, EffectWriter, Kind, ROSTER, Watermarks};
-use crate::object::Object;
+use crate::object::{Object, Walk};
 use crate::origin::Origins;
 use crate::roster::{WIDTHS, tag_of, tags};
 use crate::stamp::Stamp;
@@ -23,7 +23,7 @@ pub(super) const LISTED_MAX: usize = 128;
 const HASH_BYTES_MAX: usize = 64 << 10;
 
 /// An encoded roster.
-type Roster = SmallVec<[u8; 512]>;
+type Roster = SmallVec<[u8; 128]>;
 
 /// Sort key of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,7 +61,8 @@ fn pruned<'n>(roster: &[u8], names: impl Iterator<Item = &'n [u8]>) -> Option<Ro
 /// Appends names to a roster. Returns `None` if it has one of their tags already, unless tags cannot be any wider.
 fn extended<'n>(roster: &[u8], names: impl Iterator<Item = &'n [u8]>) -> Option<Roster> {
     let (width, old) = tags(roster)?;
-    let mut taken: SmallVec<[u64; LISTED_MAX]> = old.collect();
+    let mut taken = SmallVec::<[u64; LISTED_MAX]>::new();
+    taken.extend(old);
     let mut roster = Roster::from_slice(roster);
     for name in names {
         let tag = tag_of(name_hash(name), width);
@@ -94,6 +95,12 @@ impl<'o> Stored<'o> {
         rosters.retain(|one| one.stamp > hide);
         rosters.sort_unstable_by_key(|one| rank(one.dot, one.stamp, self.origins));
         rosters
+    }
+
+    /// Iterates over the visible fields.
+    pub(super) fn fields(self) -> Walk<'o> {
+        let walk = |hash: &'o Object| hash.walk(Kind::Hash, self.now, self.origins);
+        self.object.map_or_else(Walk::empty, walk)
     }
 
     /// Returns a function that finds the place of a field.
@@ -151,8 +158,7 @@ impl<'o> Stored<'o> {
             return;
         }
         let names = || {
-            let hash = self.object.into_iter();
-            let fields = hash.flat_map(|hash| hash.elements(Kind::Hash, self.now, self.origins));
+            let fields = self.fields();
             fields.map(|(name, _)| name).filter(|name| stay(name))
         };
         let appended = match rosters[..] {

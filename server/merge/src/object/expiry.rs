@@ -63,6 +63,7 @@ impl Object {
         match self.form() {
             Form::Packed(bytes) => packed::deadline(bytes),
             Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.deadline),
+            Form::General(general) if general.ttl.is_empty() => 0,
             Form::General(general) => general.winning_deadline(),
         }
     }

@@ -32,6 +32,17 @@ pub(crate) struct TtlDot {
     pub(crate) deadline: Stamp,
 }
 
+impl TtlDot {
+    /// Returns the write of a deadline. One that is before the stamp of its record is raised to that stamp.
+    pub(crate) fn new((dot, stamp): (Dot, Stamp), end: End) -> Self {
+        Self {
+            dot,
+            stamp: stamp.max(end.seen),
+            deadline: end.deadline.max(stamp),
+        }
+    }
+}
+
 /// All cells of one key.
 #[derive(Debug, Clone)]
 pub(crate) struct General {
@@ -306,11 +317,7 @@ impl General {
                 self.ttl
                     .retain(|one| !context.covers(one.dot) && one.dot != dot);
                 if let Some(end) = End::decode(value) {
-                    self.ttl.push(TtlDot {
-                        dot,
-                        stamp: stamp.max(end.seen),
-                        deadline: end.deadline.max(stamp),
-                    });
+                    self.ttl.push(TtlDot::new((dot, stamp), end));
                 }
             }
             CellId::Element(Kind::String, element) => {

@@ -32,7 +32,7 @@ const STAMP_BYTES: usize = 8;
 const TTL_BYTES: usize = WRITTEN_BYTES + 8;
 
 /// Whether a leaf of `len` elements and `size` bytes is kept in this form.
-fn fits(kind: Kind, len: usize, size: usize) -> bool {
+pub(super) fn fits(kind: Kind, len: usize, size: usize) -> bool {
     let len_max = match kind {
         Kind::Hash | Kind::Set | Kind::List => ROWS_MAX,
         // The limit is lower, because each command that needs the order by score sorts the members.
@@ -40,6 +40,17 @@ fn fits(kind: Kind, len: usize, size: usize) -> bool {
         _ => 0,
     };
     (1..=len_max).contains(&len) && size <= BYTES_MAX
+}
+
+/// All that a small collection has besides its elements.
+pub(super) struct Head<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) store_flags: u8,
+    pub(super) born: TypeDot,
+    pub(super) ttl: Option<TtlDot>,
+    /// Upper bound for the stamps of the elements.
+    pub(super) newest: Stamp,
+    pub(super) roster: Option<(Written, &'a [u8])>,
 }
 
 /// The bytes of a small collection.
@@ -66,8 +77,8 @@ impl<'a> Small<'a> {
         let ([born], [] | [_], [table, rest @ ..]) = (&types[..], &ttl[..], &tables[..]) else {
             return None;
         };
-        let (leaf, key_len) = (table.as_leaf()?, u8::try_from(key.len()).ok()?);
-        if born.kind != table.kind || !fits(table.kind, leaf.len(), leaf.used().len()) {
+        let leaf = table.as_leaf()?;
+        if born.kind != table.kind {
             return None;
         }
         let roster = match rest {
@@ -75,9 +86,34 @@ impl<'a> Small<'a> {
             [other] if table.kind == Kind::Hash => Some(only_roster(other)?),
             _ => return None,
         };
+        let head = Head {
+            key,
+            store_flags: *store_flags,
+            born: *born,
+            ttl: ttl.first().copied(),
+            newest: table.newest(),
+            roster,
+        };
+        Self::assemble(&head, leaf)
+    }
+
+    /// Packs a leaf without contributions, if this form can hold it.
+    pub(super) fn assemble(head: &Head<'_>, leaf: Leaf<'_>) -> Option<Box<[u8]>> {
+        let Head {
+            key,
+            store_flags,
+            born,
+            ttl,
+            newest,
+            roster,
+        } = *head;
+        if !fits(born.kind, leaf.len(), leaf.used().len()) {
+            return None;
+        }
+        let key_len = u8::try_from(key.len()).ok()?;
         let slots = leaf.to_slots();
         let leaf = slots.as_deref().map_or(leaf, Leaf::new);
-        let has_newest = table.newest() != leaf.base().1;
+        let has_newest = newest != leaf.base().1;
         let has_dot = (born.dot, born.stamp) != leaf.base();
         let (roster_flags, roster) = match roster {
             Some((written, value)) => encode_roster(written, value, leaf.base())?,
@@ -85,22 +121,22 @@ impl<'a> Small<'a> {
         };
         let flags = roster_flags
             | if has_dot { TYPE_DOT } else { 0 }
-            | if ttl.is_empty() { 0 } else { HAS_TTL }
+            | if ttl.is_some() { HAS_TTL } else { 0 }
             | if has_newest { HAS_NEWEST } else { 0 };
-        let head = [MARK, *store_flags, table.kind as u8 | flags, key_len];
+        let start = [MARK, store_flags, born.kind as u8 | flags, key_len];
         let mut out =
-            Vec::with_capacity(Small(&head).roster_at() + roster.len() + leaf.used().len());
-        out.extend_from_slice(&head);
+            Vec::with_capacity(Small(&start).roster_at() + roster.len() + leaf.used().len());
+        out.extend_from_slice(&start);
         out.extend_from_slice(key);
         if has_dot {
             put_written(&mut out, born.dot, born.stamp);
         }
-        if let Some(ttl) = ttl.first() {
+        if let Some(ttl) = ttl {
             put_written(&mut out, ttl.dot, ttl.stamp);
             out.extend_from_slice(&ttl.deadline.to_le_bytes());
         }
         if has_newest {
-            out.extend_from_slice(&table.newest().to_le_bytes());
+            out.extend_from_slice(&newest.to_le_bytes());
         }
         out.extend_from_slice(&roster);
         out.extend_from_slice(leaf.used());
@@ -391,9 +427,9 @@ fn put_deadline(bytes: &mut Box<[u8]>, end: End, from: Writer<'_>) -> Option<()>
         }
     }
     bytes[2] |= HAS_TTL;
-    set_written(bytes, at, (from.dot, from.stamp.max(end.seen)));
-    let deadline = end.deadline.max(from.stamp);
-    bytes[at + WRITTEN_BYTES..at + TTL_BYTES].copy_from_slice(&deadline.to_le_bytes());
+    let ttl = TtlDot::new((from.dot, from.stamp), end);
+    set_written(bytes, at, (ttl.dot, ttl.stamp));
+    bytes[at + WRITTEN_BYTES..at + TTL_BYTES].copy_from_slice(&ttl.deadline.to_le_bytes());
     Some(())
 }
 

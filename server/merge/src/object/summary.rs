@@ -1,5 +1,6 @@
 //! The facts about a key that the store counts and schedules by. It needs them before and after every write.
 
+use super::general::General;
 use super::{Form, Object, packed};
 use crate::stamp::{NEVER, Stamp};
 
@@ -16,17 +17,28 @@ pub struct Summary {
     pub next_end: Stamp,
 }
 
+/// The summary of content that does not expire.
+const LASTING: Summary = Summary {
+    has_content: true,
+    has_leftovers: false,
+    expires: false,
+    next_end: NEVER,
+};
+
+/// Whether a key has elements of one type, and neither an expiry nor a dead contribution.
+#[inline]
+fn is_lasting_collection(general: &General) -> bool {
+    matches!(&general.tables[..], [only] if only.is_visible(0) && !only.has_dead())
+        && general.ttl.is_empty()
+}
+
 impl Object {
     /// Returns the summary of its state.
     #[inline]
     pub fn summary(&self) -> Summary {
         match self.form() {
-            Form::Packed(bytes) if packed::is_lasting_value(bytes) => Summary {
-                has_content: true,
-                has_leftovers: false,
-                expires: false,
-                next_end: NEVER,
-            },
+            Form::Packed(bytes) if packed::is_lasting_value(bytes) => LASTING,
+            Form::General(general) if is_lasting_collection(general) => LASTING,
             Form::Small(_) => {
                 let next_end = self.end();
                 Summary {

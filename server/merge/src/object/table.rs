@@ -399,6 +399,15 @@ impl Table {
         self.show(&self.target(name, origins), row.as_ref());
     }
 
+    /// See [`Rows::change_outermost`]. Only for new elements of a list, from a record that has [`put`](Self::put) one.
+    pub(super) fn push_with(
+        &mut self,
+        side: Side,
+        push: impl FnOnce(&mut Arc<[u8]>) -> Option<isize>,
+    ) {
+        self.shown.change_outermost(side, push);
+    }
+
     /// Removes a range of a list or a stream, regardless of the writes.
     pub(crate) fn remove_range(&mut self, range: Range<usize>, origins: &Origins) {
         self.shown

@@ -3,6 +3,7 @@
 use super::general::{General, TypeDot};
 use super::small::Small;
 use super::table::{Table, TableBuilder};
+use super::walk::Walk;
 use super::{Form, Object, packed};
 use crate::cell::counter::Parts;
 use crate::cell::{Cell, Rank, rank};
@@ -247,6 +248,29 @@ impl Object {
         now: Stamp,
         origins: &'a Origins,
     ) -> impl Iterator<Item = (&'a [u8], Cow<'a, [u8]>)> + 'a {
+        self.walk(kind, now, origins)
+    }
+
+    /// Returns the iterator of [`elements`](Self::elements).
+    pub(crate) fn walk<'a>(&'a self, kind: Kind, now: Stamp, origins: &'a Origins) -> Walk<'a> {
+        if self.is_as_stored(kind, now) {
+            if let Some(small) = self.small(kind) {
+                return Walk::of_leaf(small.leaf());
+            }
+            if let Some(table) = self.table(kind) {
+                return Walk::of_tree(table.shown());
+            }
+        }
+        self.compute_elements(kind, now, origins)
+    }
+
+    /// Whether all elements of a type are visible, and have the values that are stored with them.
+    fn is_as_stored(&self, kind: Kind, now: Stamp) -> bool {
+        kind != Kind::String && self.hidden_upto(now) == 0 && self.next_field_expiry() >= now
+    }
+
+    #[inline(never)]
+    fn compute_elements<'a>(&'a self, kind: Kind, now: Stamp, origins: &'a Origins) -> Walk<'a> {
         let hide = self.hidden_upto(now);
         let patched = self.patched(kind);
         let text = patched.and_then(|table| table.text(hide, origins));
@@ -261,12 +285,14 @@ impl Object {
         let live = live.unwrap_or_default().into_iter();
         let rows = whole.into_iter().flat_map(|table| table.shown().iter());
         let is_due = self.next_field_expiry() < now;
-        rows.chain(small.into_iter().flat_map(Small::rows))
+        let elements = rows
+            .chain(small.into_iter().flat_map(Small::rows))
             .map(|row| (row.name, Cow::Borrowed(row.value)))
             .chain(filtered)
             .chain(text.map(|text| (&[][..], text)))
             .filter(move |(name, _)| !is_due || !self.has_expired(kind, name, now, origins))
-            .chain(live.map(|(name, value)| (name, Cow::Borrowed(value))))
+            .chain(live.map(|(name, value)| (name, Cow::Borrowed(value))));
+        Walk::Computed(Box::new(elements))
     }
 
     /// Calls `each` with the [`elements`](Self::elements), without keeping a large collection in memory.
@@ -277,8 +303,7 @@ impl Object {
         origins: &Origins,
         mut each: impl FnMut(&[u8], &[u8]),
     ) {
-        let is_as_stored =
-            kind != Kind::String && self.hidden_upto(now) == 0 && self.next_field_expiry() >= now;
+        let is_as_stored = self.is_as_stored(kind, now);
         match self.table(kind).filter(|_| is_as_stored) {
             Some(table) => {
                 table.shown().visit(0..usize::MAX, Side::Left, &mut |row| {
@@ -345,6 +370,12 @@ impl Object {
             Form::General(general) => general.table(kind),
             _ => None,
         }
+    }
+
+    /// Returns the elements of a type, if they take more than one leaf and none has expired.
+    pub(crate) fn tree(&self, kind: Kind, now: Stamp) -> Option<&Table> {
+        let table = self.table(kind)?;
+        (table.shown().is_tree() && self.is_as_stored(kind, now)).then_some(table)
     }
 
     /// Returns the elements of a type that are visible at `now`.

@@ -18,4 +18,5 @@ mod overruled;
 mod pages;
 mod patches;
 mod random;
+mod shortcuts;
 mod worlds;

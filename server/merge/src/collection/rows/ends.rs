@@ -32,20 +32,31 @@ impl Rows {
             Side::Right => [Side::Right, Side::Left],
         };
         sides.into_iter().any(|side| {
-            let sizes = (&mut self.len, &mut self.bytes);
-            change_end(&mut self.root, sizes, side, target, new).is_some()
+            let change = |leaf: &mut Arc<[u8]>| change_leaf(leaf, side, target, new);
+            self.change_outermost(side, change)
         })
+    }
+
+    /// Lets `change` replace the leaf at an end, unless it is on disk or below a shared node. `change` returns the
+    /// growth of the number of elements, or `None` if it has changed nothing. Returns whether it has.
+    #[inline]
+    pub(crate) fn change_outermost(
+        &mut self,
+        side: Side,
+        change: impl FnOnce(&mut Arc<[u8]>) -> Option<isize>,
+    ) -> bool {
+        let sizes = (&mut self.len, &mut self.bytes);
+        change_end(&mut self.root, sizes, side, change).is_some()
     }
 }
 
-/// Changes the outermost leaf of a subtree, and updates the subtree's length and size. Returns the growth in bytes.
+/// Changes the outermost leaf of a subtree, and updates the subtree's length and size. Returns the growth of both.
 fn change_end(
     node: &mut Node,
     (len, bytes): (&mut usize, &mut usize),
     side: Side,
-    target: &Target<'_>,
-    new: Option<&LeafRow<'_>>,
-) -> Option<isize> {
+    change: impl FnOnce(&mut Arc<[u8]>) -> Option<isize>,
+) -> Option<(isize, isize)> {
     let growth = match node {
         Node::Inner(children) => {
             let children = Arc::get_mut(children)?;
@@ -54,13 +65,17 @@ fn change_end(
                 Side::Right => children.last_mut()?,
             };
             let sizes = (&mut child.len, &mut child.bytes);
-            change_end(&mut child.node, sizes, side, target, new)?
+            change_end(&mut child.node, sizes, side, change)?
         }
-        Node::Leaf(leaf) => change_leaf(leaf, side, target, new)?,
+        Node::Leaf(leaf) => {
+            let before = leaf.len().cast_signed();
+            let added = change(leaf)?;
+            (added, leaf.len().cast_signed() - before)
+        }
         Node::Empty | Node::Page(_) | Node::Branch(_) => return None,
     };
-    *len = if new.is_some() { *len + 1 } else { *len - 1 };
-    *bytes = bytes.wrapping_add_signed(growth);
+    *len = len.wrapping_add_signed(growth.0);
+    *bytes = bytes.wrapping_add_signed(growth.1);
     Some(growth)
 }
 
@@ -71,7 +86,7 @@ fn change_leaf(
     target: &Target<'_>,
     new: Option<&LeafRow<'_>>,
 ) -> Option<isize> {
-    let (leaf, before) = (Leaf::new(bytes), bytes.len());
+    let leaf = Leaf::new(bytes);
     let last = leaf.len().checked_sub(1)?;
     let (end, beyond, inward) = match side {
         Side::Left => (0, 0, Ordering::Greater),
@@ -85,5 +100,5 @@ fn change_leaf(
         _ => return None,
     };
     Leaf::splice(bytes, range, target, new);
-    Some(bytes.len().cast_signed() - before.cast_signed())
+    Some(if new.is_some() { 1 } else { -1 })
 }

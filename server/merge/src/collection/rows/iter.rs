@@ -7,7 +7,7 @@ use std::ops::Range;
 
 /// The elements of a range of indexes, each as a leaf and an index in it.
 #[derive(Debug, Clone)]
-struct Iter<'a> {
+pub(crate) struct Places<'a> {
     rows: &'a Rows,
     left: Range<usize>,
     front: LeafSpan<'a>,
@@ -52,14 +52,15 @@ impl Rows {
         self.walk(range).map(|(leaf, at)| leaf.pair(at))
     }
 
+    /// Iterates over the places of the elements in a range of indexes, clamped to the length.
     #[inline]
-    fn walk(&self, range: Range<usize>) -> Iter<'_> {
+    pub(crate) fn walk(&self, range: Range<usize>) -> Places<'_> {
         let end = range.end.min(self.len());
         let none = LeafSpan {
             leaf: Leaf::new(&[]),
             first: 0,
         };
-        Iter {
+        Places {
             rows: self,
             left: range.start.min(end)..end,
             front: none,
@@ -174,7 +175,7 @@ fn child_at(children: &[Child], index: usize, mut first: usize, mut end: usize) 
     (0, first)
 }
 
-impl<'a> Iterator for Iter<'a> {
+impl<'a> Iterator for Places<'a> {
     type Item = (Leaf<'a>, usize);
 
     #[inline]
@@ -191,7 +192,7 @@ impl<'a> Iterator for Iter<'a> {
     }
 }
 
-impl DoubleEndedIterator for Iter<'_> {
+impl DoubleEndedIterator for Places<'_> {
     fn next_back(&mut self) -> Option<Self::Item> {
         let index = self.left.next_back()?;
         if self.back.find(index).is_none() {
@@ -201,4 +202,4 @@ impl DoubleEndedIterator for Iter<'_> {
     }
 }
 
-impl ExactSizeIterator for Iter<'_> {}
+impl ExactSizeIterator for Places<'_> {}
