@@ -31,8 +31,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{
-    CellId, DecodeError, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, Origins, Rivals,
-    Stamp, Summary, Wanted,
+    DecodeError, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, Origins, Rivals, Stamp,
+    Summary, Wanted,
 };
 
 /// The index of an object in the hash table of its slice.
@@ -128,16 +128,18 @@ fn due_of(object: &Object) -> Option<Due> {
 /// Like [`next_look`], after an effect with this stamp. Returns [`NEVER`] if the agenda entry for the `former` expiry
 /// is still pending and early enough.
 #[inline]
-fn next_look_after(summary: Summary, effect: &Effect<'_>, former: Stamp, stamp: Stamp) -> Stamp {
-    let creates = matches!(
-        effect,
-        Effect::Put {
-            cell: CellId::Type(_),
-            ..
-        }
-    );
-    // The content of a new key follows in the same record.
-    let next = if creates { NEVER } else { next_look(summary) };
+fn next_look_after(
+    summary: Summary,
+    rest: &EffectReader<'_>,
+    former: Stamp,
+    stamp: Stamp,
+) -> Stamp {
+    // The content of a new key follows its type and its deadline, so only the last effect on a key can leave garbage.
+    let next = if rest.has_more_on_key() {
+        summary.next_end
+    } else {
+        next_look(summary)
+    };
     // A repeated deadline is lower than the original, but in the same millisecond.
     if next != 0 && stamp < former && ms_of(former) <= ms_of(next) {
         NEVER
@@ -284,7 +286,8 @@ impl Stripe {
     /// Applies one effect to the object in `bucket`, or creates the object, and updates counts, sizes and flags. A void
     /// object is removed unless the tree needs a tombstone. Returns the new bucket.
     ///
-    /// Also applies the effects [like it](Object::apply_like) that follow in `rest`, and updates only once.
+    /// Also applies the effects in `rest` that are [like it](Object::apply_like) or [build](Object::build) the key with
+    /// it, and updates only once.
     #[expect(
         clippy::too_many_arguments,
         reason = "the hot path borrows everything one by one"
@@ -325,10 +328,18 @@ impl Stripe {
             if flags & flags::FLUSHING != 0 {
                 self.unsaved.copied += object.copied_bytes(effect);
             }
-            let mut rivals = object.apply(effect, dot, stamp, context, origins)?;
-            // What a checkpoint's snapshot costs is measured effect by effect.
-            if flags & flags::FLUSHING == 0 {
-                rivals |= object.apply_like(effect, rest, (dot, stamp, context), origins);
+            let mut rivals = Rivals::Absent;
+            if !had.has_content
+                && object.is_void()
+                && let Some(built) = Object::build(effect, rest, (dot, stamp), origins)
+            {
+                *object = built;
+            } else {
+                rivals = object.apply(effect, dot, stamp, context, origins)?;
+                // What a checkpoint's snapshot costs is measured effect by effect.
+                if flags & flags::FLUSHING == 0 {
+                    rivals |= object.apply_like(effect, rest, (dot, stamp, context), origins);
+                }
             }
             let (has, after) = (object.summary(), object.heap_bytes());
             self.unsaved.change(flags, before, after);
@@ -337,7 +348,7 @@ impl Stripe {
             self.counts += has.into();
             self.counts -= had.into();
             self.bytes = self.bytes + after - before;
-            let mut next = next_look_after(has, effect, had.next_end, stamp);
+            let mut next = next_look_after(has, rest, had.next_end, stamp);
             let is_gone = !has.has_content
                 && object.is_void()
                 && flags & (flags::IN_TREE | flags::FLUSHING) == 0;
@@ -361,7 +372,10 @@ impl Stripe {
             self.enter(next, hash);
             return Ok((Some(bucket), rivals));
         }
-        let mut object = Object::create(key, effect, dot, stamp, context, origins)?;
+        let mut object = match Object::build(effect, rest, (dot, stamp), origins) {
+            Some(built) => built,
+            None => Object::create(key, effect, dot, stamp, context, origins)?,
+        };
         if object.is_void() {
             return Ok((None, Rivals::Absent));
         }
@@ -370,7 +384,7 @@ impl Stripe {
         self.counts += has.into();
         self.bytes += bytes;
         self.unsaved.create(bytes);
-        let next = next_look_after(has, effect, 0, stamp);
+        let next = next_look_after(has, rest, 0, stamp);
         let bucket = insert_new(self.slices.table_for(at), hash, object);
         self.slices.note_change(hash, Due::NEVER);
         self.enter(next, hash);
