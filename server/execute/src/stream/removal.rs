@@ -9,7 +9,11 @@ use super::layout::{GroupRef, Name};
 use super::pending::Pending;
 use super::view::{Stream, remove_all};
 use crate::argument::keyword;
+use std::ops::Range;
 use tandem_merge::{Concurrency, Draft};
+
+/// Number of neighbouring elements from which it pays to remove them as a range.
+const RANGE_MIN: usize = 16;
 
 /// Treatment of the references of groups to an entry that is to be removed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -115,10 +119,31 @@ impl Removal {
 
     /// Removes everything that was included since the last call.
     pub(super) fn apply(&mut self, key: &[u8], draft: &mut Draft<'_>) {
-        remove_all(key, &self.names, draft);
+        self.names.sort_unstable_by(|one, other| one[..].cmp(other));
+        for part in self.names.chunk_by(|one, other| one[0] == other[0]) {
+            match neighbours(key, part, draft) {
+                Some(range) => {
+                    draft.cut_stream(key, range);
+                }
+                None => remove_all(key, part, draft),
+            }
+        }
         self.names.clear();
         for (index, id, pending) in self.pending.drain(..) {
             pending.remove(GroupRef::new(key, &self.groups[index].0), id, draft);
         }
     }
+}
+
+/// Returns the indexes of the elements with these ascending names, if they are many and no other lies between them.
+fn neighbours(key: &[u8], names: &[Name], draft: &Draft<'_>) -> Option<Range<usize>> {
+    if names.len() < RANGE_MIN {
+        return None;
+    }
+    let stream = Stream::of(draft, key);
+    let start = stream.0.count_before(&names[0]);
+    let range = start..start + names.len();
+    let stored = stream.range(range.clone()).map(|(name, _)| name);
+    let are_neighbours = stored.eq(names.iter().map(|name| &name[..]));
+    are_neighbours.then_some(range)
 }

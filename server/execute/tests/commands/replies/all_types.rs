@@ -371,6 +371,62 @@ fn a_transaction_pushes_and_pops_at_both_ends_of_a_list() {
 }
 
 #[test]
+fn a_transaction_adds_to_a_long_stream_and_trims_it() {
+    let lines = [
+        "XADD s * f v",
+        "XADD s * g w",
+        "XADD s MAXLEN ~ 120 * f v",
+        "XADD s MAXLEN 200 * f v",
+        "XADD s MAXLEN 2 * f v",
+        "XTRIM s MAXLEN 230",
+        "XTRIM s MINID 90 DELREF",
+        "XDEL s 20 250",
+        "XREADGROUP GROUP g ann COUNT 2 STREAMS s >",
+        "XRANGE s - + COUNT 3",
+        "XREVRANGE s + - COUNT 3",
+        "XLEN s",
+    ];
+    let mut setup: Vec<_> = (1..=250).map(|ms| format!("XADD s {ms} f v")).collect();
+    setup.push("XGROUP CREATE s g 0".to_owned());
+    compare_transactions(&setup, &lines, &["XRANGE s - +", "XINFO STREAM s"]);
+}
+
+#[test]
+fn a_transaction_reads_its_writes_to_a_large_sorted_set() {
+    let lines = [
+        "ZADD z 1000 last",
+        "ZADD z -1 first 70 between",
+        "ZADD z 70 m3",
+        "ZINCRBY z 2 m69",
+        "ZREM z m0 m70 between",
+        "ZPOPMIN z",
+        "ZPOPMAX z 2",
+        "ZREVRANGE z 145 -1",
+        "ZREMRANGEBYRANK z 0 -150",
+        "ZRANGEBYSCORE z 69 71 WITHSCORES",
+        "ZRANK z m71",
+        "ZCOUNT z (3 70",
+    ];
+    let setup: Vec<_> = (0..150).map(|at| format!("ZADD z {at} m{at}")).collect();
+    compare_transactions(&setup, &lines, &["ZRANGE z 0 -1 WITHSCORES"]);
+}
+
+#[test]
+fn a_transaction_lists_the_fields_that_it_has_changed_in_their_order() {
+    let lines = [
+        "HSET h z 1 a 2",
+        "HSET h m 3",
+        "HINCRBY h n 1",
+        "HDEL h a m",
+        "HDEL h z n",
+        "DEL h",
+        "HGETALL h",
+        "HKEYS h",
+    ];
+    compare_transactions(&["HSET h q 0 a 0".to_owned()], &lines, &["HGETALL h"]);
+}
+
+#[test]
 fn a_transaction_destroys_and_creates_the_groups_of_a_stream() {
     let lines = [
         "XGROUP DESTROY s g",
