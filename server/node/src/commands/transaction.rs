@@ -57,6 +57,7 @@ pub(super) fn run(
         }
         CommandId::Multi => {
             session.transaction = Some(Transaction::default());
+            turn.timing.is_quick = true;
             reply.ok();
         }
         CommandId::Discard => {
