@@ -9,6 +9,8 @@ mod header;
 mod large;
 mod slices;
 mod sweep;
+#[cfg(test)]
+mod tests;
 mod unload;
 
 pub(crate) use changes::Changes;
