@@ -1,6 +1,5 @@
 //! Access to files and clocks, which tests can replace.
 
-use rustix::time::{ClockId, clock_gettime};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tandem_link::Now;
@@ -60,8 +59,17 @@ impl Clocks for SystemClocks {
     }
 }
 
+/// Reads the clock through libc, which uses the vDSO. In a static program, `rustix` cannot find the vDSO, and would make
+/// a system call.
+#[expect(unsafe_code, reason = "`std` has no clock that counts suspended time")]
 fn uptime_us() -> i64 {
-    let time = clock_gettime(ClockId::Boottime);
+    let mut time = libc::timespec {
+        tv_sec: 0,
+        tv_nsec: 0,
+    };
+    // SAFETY: the function only writes to `time`, which outlives the call.
+    let status = unsafe { libc::clock_gettime(libc::CLOCK_BOOTTIME, &raw mut time) };
+    assert_eq!(status, 0, "Linux has a boot time clock");
     time.tv_sec * 1_000_000 + time.tv_nsec / 1_000
 }
 
