@@ -1,13 +1,14 @@
 //! Reads a log while it grows, for example to ship it over a link.
 //!
-//! The page cache serves as the replication backlog. Recent entries come from memory, and a lagging receiver reads from
-//! disk through the same code.
+//! The page cache serves as the replication backlog. A reader that clients wait for can also ask for a copy of the
+//! newest bytes, which saves it the system call.
 
 use super::buffers;
 use super::cursor::Cursor;
 use super::format::{
     BLOCK_BYTES, Class, Damage, Entry, FragmentKind, block_padding, read_fragment,
 };
+use super::recent::{Recent, RecentBudget};
 use super::segment::Position;
 use super::writer::Log;
 use crate::disk::DiskFile;
@@ -59,6 +60,7 @@ pub struct LogReader {
     whole: Vec<u8>,
     /// Number and base of the next segment, once it exists.
     next: Option<(u64, Lsn)>,
+    recent: Option<Arc<Recent>>,
 }
 
 impl std::fmt::Debug for LogReader {
@@ -95,7 +97,24 @@ impl LogReader {
             chunk_at: 0,
             whole: Vec::new(),
             next: None,
+            recent: None,
         })
+    }
+
+    /// Keeps the bytes that are written from now on in memory until they are read, as far as the budget allows. Further
+    /// calls have no effect.
+    pub fn keep_recent(&mut self, budget: &RecentBudget) {
+        if self.recent.is_none() {
+            let recent = Arc::new(Recent::new(budget.clone()));
+            self.log.subscribe(&recent);
+            self.recent = Some(recent);
+        }
+    }
+
+    /// Whether all entries up to `limit` are in memory. A later write may drop them, and they then come from the file.
+    pub fn is_in_memory(&self, limit: Lsn) -> bool {
+        let recent = self.recent.as_ref();
+        recent.is_some_and(|recent| recent.covers(self.lsn(), limit))
     }
 
     /// Returns the LSN of the next entry.
@@ -149,6 +168,9 @@ impl LogReader {
         self.held = 0;
         self.chunk_at = 0;
         self.whole = Vec::new();
+        if let Some(recent) = &self.recent {
+            recent.release(self.lsn());
+        }
     }
 
     /// Skips a damaged entry in the same way as recovery. Returns false if no entry follows.
@@ -238,7 +260,7 @@ impl LogReader {
         Ok(true)
     }
 
-    /// Loads the block at `offset` into the chunk, up to the end of the file.
+    /// Loads the fragment at `offset` and what follows it into the chunk.
     fn fill(&mut self) -> Result<(), ReadError> {
         let block = self.offset / BLOCK_BYTES as u64 * BLOCK_BYTES as u64;
         let held_to = self.chunk_at + self.held as u64;
@@ -252,6 +274,14 @@ impl LogReader {
         if self.chunk.is_empty() {
             self.chunk = buffers::READ.take();
             self.chunk.resize(CHUNK_BYTES, 0);
+        }
+        let lsn = self.lsn();
+        if let Some(recent) = &self.recent
+            && let Some(count) = recent.copy(lsn, &mut self.chunk)
+        {
+            self.held = count;
+            self.chunk_at = self.offset;
+            return Ok(());
         }
         self.held = 0;
         let count = self

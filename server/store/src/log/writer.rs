@@ -11,6 +11,7 @@ mod files;
 
 use super::buffers;
 use super::frame::{Batch, Roll, Tail};
+use super::recent::Recent;
 use super::recover::Recovered;
 use super::segment::{SegmentInfo, path_of};
 use super::timing::Timing;
@@ -20,8 +21,8 @@ use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 use tandem_lock::{Mutex, order};
 
@@ -113,6 +114,8 @@ pub struct Log {
     ahead: Mutex<Option<u64>>,
     /// The newest segment, whose descriptor readers share with the writer.
     open: Mutex<Numbered, order::Innermost>,
+    /// The readers that get a copy of the written bytes.
+    readers: Mutex<Vec<Weak<Recent>>>,
     written: AtomicLsn,
     durable: AtomicLsn,
     poisoned: AtomicBool,
@@ -153,6 +156,7 @@ impl Log {
             }),
             syncing: Mutex::new(()),
             ahead: Mutex::new(None),
+            readers: Mutex::default(),
             written: AtomicLsn::new(head),
             durable: AtomicLsn::new(head),
             poisoned: AtomicBool::new(false),
@@ -321,7 +325,7 @@ impl Log {
     fn write_parts(&self, writer: &mut Writer) -> io::Result<()> {
         while let Some(roll) = writer.batch.rolls.first() {
             let at = roll.at;
-            write_at(writer, at)?;
+            self.write_at(writer, at)?;
             for later in &mut writer.batch.rolls {
                 later.at -= at;
             }
@@ -354,7 +358,36 @@ impl Log {
             writer.batch.rolls.remove(0);
         }
         let rest = writer.batch.bytes.len();
-        write_at(writer, rest)
+        self.write_at(writer, rest)
+    }
+
+    /// Writes the first `count` bytes of the batch to the newest segment, and removes them.
+    fn write_at(&self, writer: &mut Writer, count: usize) -> io::Result<()> {
+        if count == 0 {
+            return Ok(());
+        }
+        let bytes = &writer.batch.bytes[..count];
+        writer.file.append(writer.offset, bytes)?;
+        // The beginning of a segment is not copied, so that no copy spans two segments.
+        if writer.offset > 0 {
+            self.copy_to_readers(writer.base + writer.offset, bytes);
+        }
+        writer.offset += count as u64;
+        writer.batch.bytes.drain(..count);
+        Ok(())
+    }
+
+    fn copy_to_readers(&self, start: Lsn, bytes: &[u8]) {
+        for recent in self.readers.lock().iter().filter_map(Weak::upgrade) {
+            recent.add(start, bytes);
+        }
+    }
+
+    /// Copies the bytes that are written from now on to `recent`, until it is dropped.
+    pub(super) fn subscribe(&self, recent: &Arc<Recent>) {
+        let mut readers = self.readers.lock();
+        readers.retain(|reader| reader.strong_count() > 0);
+        readers.push(Arc::downgrade(recent));
     }
 
     /// Opens the file of a new segment, or creates it if that was not done in advance.
@@ -449,20 +482,4 @@ impl Log {
             self.poison()
         })
     }
-}
-
-fn write_at(writer: &mut Writer, count: usize) -> io::Result<()> {
-    if count == 0 {
-        return Ok(());
-    }
-    writer
-        .file
-        .append(writer.offset, &writer.batch.bytes[..count])?;
-    writer.offset += count as u64;
-    if count == writer.batch.bytes.len() {
-        writer.batch.bytes.clear();
-    } else {
-        writer.batch.bytes.drain(..count);
-    }
-    Ok(())
 }

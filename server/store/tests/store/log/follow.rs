@@ -4,7 +4,7 @@ use super::journal::Journal;
 use std::sync::Arc;
 use tandem_sim::disk::SimDisk;
 use tandem_store::Lsn;
-use tandem_store::log::{Class, LogReader, ReadError};
+use tandem_store::log::{Class, LogReader, ReadError, RecentBudget};
 
 fn open(journal: &Journal, lsn: Lsn) -> LogReader {
     LogReader::open(Arc::clone(&journal.log), lsn).unwrap()
@@ -59,6 +59,76 @@ fn a_reader_follows_a_growing_log_across_segments() {
             );
         }
     }
+}
+
+#[test]
+fn recent_entries_equal_those_in_the_file_for_any_budget() {
+    for (segment_bytes, budget) in [
+        (500, 1 << 20),
+        (100_000, 50_000),
+        (u64::MAX, 1 << 20),
+        (u64::MAX, 0),
+    ] {
+        let mut journal = Journal::open(&SimDisk::default(), segment_bytes);
+        let mut reader = open(&journal, Lsn::ZERO);
+        reader.keep_recent(&RecentBudget::new(budget));
+        let mut seen = Vec::new();
+        for round in 0..120usize {
+            let earlier = journal.log.written();
+            journal.append(0, [3, 40_000, 90, 300_000, 32_750][round % 5] + round);
+            journal.flush().unwrap();
+            if round % 3 == 2 {
+                seen.extend(records(&mut reader, earlier));
+                reader.rest();
+            }
+        }
+        seen.extend(records(&mut reader, journal.log.written()));
+        assert!(seen == journal.records(), "{segment_bytes}, {budget}");
+    }
+}
+
+#[test]
+fn recent_entries_are_not_read_from_the_file() {
+    let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
+    let mut reader = open(&journal, journal.log.written());
+    reader.keep_recent(&RecentBudget::new(1_000));
+    journal.append(0, 500);
+    journal.sync();
+    let limit = journal.log.written();
+    journal
+        .disk
+        .flip(&super::journal::segment(1), limit.0 as usize - 100, 1);
+    assert_eq!(records(&mut reader, limit), journal.records());
+}
+
+#[test]
+fn readers_share_a_budget_and_return_what_they_have_read() {
+    let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
+    let budget = RecentBudget::new(1_000);
+    let [mut first, mut second] = [(); 2].map(|()| open(&journal, journal.log.written()));
+    first.keep_recent(&budget);
+    second.keep_recent(&budget);
+    let mut write = || {
+        journal.append(0, 600);
+        journal.flush().unwrap();
+        journal.log.written()
+    };
+    for _ in 0..2 {
+        let limit = write();
+        assert!(first.is_in_memory(limit));
+        assert!(!second.is_in_memory(limit), "the budget is used up");
+        assert_eq!(records(&mut first, limit), records(&mut second, limit));
+        first.rest();
+        second.rest();
+    }
+    write();
+    let limit = write();
+    assert!(!first.is_in_memory(limit), "it has fallen behind");
+    assert_eq!(records(&mut second, limit).len(), 2);
+    second.rest();
+    drop(first);
+    let limit = write();
+    assert!(second.is_in_memory(limit));
 }
 
 #[test]
