@@ -40,6 +40,8 @@ order! {
     HandOver,
     /// The task of an import from Redis.
     Import,
+    /// A link to a voter, while the I/O threads use it.
+    LentLink,
     /// Keeps a voter from promising a term while it applies records.
     Fence,
     /// Held while a voter stores its state.

@@ -13,6 +13,7 @@ pub mod publication;
 pub mod random;
 pub(crate) mod tasks;
 pub mod tls;
+pub(crate) mod tls_session;
 pub(crate) mod token_bucket;
 pub(crate) mod version;
 pub mod writes;

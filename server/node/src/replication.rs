@@ -3,6 +3,7 @@
 //! ```text
 //! dialer ─▶ receive ─▶ apply    `ReceiverSession`: this instance pulls
 //! accept ─▶ send                `SourceSession`: others pull from here
+//!        ─▶ voter_task ◀ direct  the same, for the replicas of a leader
 //! search ─▶ call_transport      `Neighbours`: where the other instances run
 //! ```
 //!
@@ -23,12 +24,15 @@ mod clones;
 pub mod commands;
 mod conflicts;
 mod dialer;
+pub(crate) mod direct;
 pub(crate) mod downloads;
 pub(crate) mod downstream;
 mod earlier;
 pub mod handover;
 pub(crate) mod handshake;
+mod hear;
 pub(crate) mod heartbeats;
+mod line;
 mod links;
 mod lost;
 mod outbox;
@@ -51,6 +55,9 @@ pub(crate) mod shared;
 pub(crate) mod single;
 mod swaps;
 pub(crate) mod upstream;
+mod voter_io;
+mod voter_links;
+mod voter_task;
 pub(crate) mod wire;
 
 pub use links::Links;

@@ -19,7 +19,7 @@ mod settings;
 mod survivors;
 
 pub use answer::{answer_database, answer_databases, check_not_cloned, check_server_ids};
-pub use feed::FeedError;
+pub use feed::{Backlog, FeedError};
 pub use receiver::{MessageOutcome, ProtocolViolation, Receiver};
 pub use session::SourceSession;
 pub use settings::{BatchSizes, BeginScan, Scan, Scanned, SourceSettings};

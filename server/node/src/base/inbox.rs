@@ -6,7 +6,7 @@ use mio::{Poll, Token, Waker};
 use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering, fence};
 use std::time::Instant;
 use tandem_lock::{Mutex, order};
 use tandem_proto::Side;
@@ -93,6 +93,8 @@ pub struct Inbox {
     pub worker: usize,
     messages: Mutex<Vec<Message>, order::Innermost>,
     waiting: AtomicBool,
+    /// Whether the worker has to be woken when a commit point moves.
+    awaits_commit: AtomicBool,
     publication_bytes: AtomicUsize,
     /// Uptime from which the worker counts as stalled, unless it begins another turn.
     stalls_at_ms: AtomicU64,
@@ -113,6 +115,7 @@ impl Inbox {
             worker,
             messages: Mutex::new(Vec::new()),
             waiting: AtomicBool::new(false),
+            awaits_commit: AtomicBool::new(false),
             publication_bytes: AtomicUsize::new(0),
             stalls_at_ms: AtomicU64::new(0),
             waker,
@@ -157,6 +160,21 @@ impl Inbox {
                 "worker could not be woken"
             );
         }
+    }
+
+    /// Asks to be woken when a commit point moves. Must precede the check of the commit point.
+    pub(crate) fn await_commit(&self) {
+        if !self.awaits_commit.load(Ordering::SeqCst) {
+            self.awaits_commit.store(true, Ordering::SeqCst);
+        }
+        fence(Ordering::SeqCst);
+    }
+
+    /// Ends the effect of [`await_commit`](Self::await_commit). Returns whether it had one.
+    #[inline]
+    pub(crate) fn end_commit_wait(&self) -> bool {
+        self.awaits_commit.load(Ordering::SeqCst)
+            && self.awaits_commit.swap(false, Ordering::SeqCst)
     }
 
     pub fn take(&self) -> Vec<Message> {

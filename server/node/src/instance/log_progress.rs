@@ -1,8 +1,10 @@
 //! Notifications about the progress of logs, for links, acks, `WAIT`, `WAITAOF`, and replies that
 //! wait for a sync. A notification without listeners costs a fence and a load.
 
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering, fence};
+use crate::base::inbox::Inbox;
+use std::sync::atomic::{AtomicUsize, Ordering, fence};
+use std::sync::{Arc, OnceLock};
+use tandem_lock::Mutex;
 use tokio::sync::Notify;
 
 /// Progress of the logs of an instance.
@@ -15,8 +17,8 @@ pub struct LogNotifier {
     /// Signalled when receivers have sent acks.
     pub acknowledged: ProgressSignal,
     durable: ProgressSignal,
-    /// Whether a reply has waited for a commit point since the workers were last woken for one.
-    is_awaited: AtomicBool,
+    /// The inboxes of the I/O threads.
+    workers: Mutex<Vec<Arc<Inbox>>>,
     on_progress: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
@@ -45,21 +47,20 @@ impl LogNotifier {
         self.readable.announce();
     }
 
-    /// Like [`announce_committed`](Self::announce_committed), for a replica, whose workers rarely have waiting replies.
+    /// Like [`announce_committed`](Self::announce_committed), but wakes only the I/O threads that have waiting replies.
     pub fn announce_committed_if_awaited(&self) {
-        // Has the fence that orders the commit point before the load below.
+        // Has the fence that orders the commit point before the loads below.
         self.readable.announce();
-        if self.is_awaited.swap(false, Ordering::SeqCst) {
-            self.on_progress.get().inspect(|call| call());
+        for inbox in self.workers.lock().iter() {
+            if inbox.end_commit_wait() {
+                inbox.wake();
+            }
         }
     }
 
-    /// Asks to be woken when a commit point moves. Must precede the check of the commit point.
-    pub fn await_commit(&self) {
-        if !self.is_awaited.load(Ordering::SeqCst) {
-            self.is_awaited.store(true, Ordering::SeqCst);
-        }
-        fence(Ordering::SeqCst);
+    /// Adds an I/O thread whose replies may wait for commit points.
+    pub(crate) fn enrol_worker(&self, inbox: Arc<Inbox>) {
+        self.workers.lock().push(inbox);
     }
 
     /// Resolves when `holds` returns true. It is called now and whenever a log has become durable.
@@ -123,7 +124,6 @@ impl ProgressSignal {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::sync::Arc;
     use std::sync::atomic::AtomicU64;
 
     /// Checks that a task cannot miss progress that is made visible directly before the signal.

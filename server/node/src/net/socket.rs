@@ -2,6 +2,7 @@
 //! no more input, and written bytes are sent by the next flush at the latest.
 
 use crate::base::plaintext::{OPENING_BYTES, PlaintextClient, PlaintextClients, is_handshake};
+use crate::base::tls_session::TlsIo;
 use crate::instance::socket::Socket;
 use mio::net::TcpStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
@@ -83,7 +84,7 @@ impl ClientSocket {
             && tls.offer.plaintext.is_none()
         {
             tls.session.send_close_notify();
-            drop(tls.push(&mut self.socket));
+            drop(tls.on(&mut self.socket).flush());
         }
     }
 }
@@ -104,7 +105,7 @@ impl Read for ClientSocket {
             }
             tls.offer.plaintext = None;
         }
-        tls.read(&mut self.socket, space)
+        tls.on(&mut self.socket).read(space)
     }
 }
 
@@ -112,14 +113,14 @@ impl Write for ClientSocket {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match &mut self.tls {
             None => self.socket.write(bytes),
-            Some(tls) => tls.write(&mut self.socket, bytes),
+            Some(tls) => tls.on(&mut self.socket).write(bytes),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         match &mut self.tls {
             None => Ok(()),
-            Some(tls) => tls.push(&mut self.socket),
+            Some(tls) => tls.on(&mut self.socket).flush(),
         }
     }
 }
@@ -130,62 +131,14 @@ pub(crate) fn has_left(socket: &std::net::TcpStream) -> bool {
     poll(&mut polled, Some(&Timespec::default())).is_ok_and(|ready| ready > 0)
 }
 
-fn would_block<T>(result: &io::Result<T>) -> bool {
-    matches!(result, Err(error) if error.kind() == io::ErrorKind::WouldBlock)
-}
-
 impl Encrypted {
     fn new(offer: TlsOffer) -> io::Result<Self> {
         let session = ServerConnection::new(Arc::clone(&offer.config)).map_err(io::Error::other)?;
         Ok(Self { session, offer })
     }
 
-    fn read(&mut self, socket: &mut TcpStream, space: &mut [u8]) -> io::Result<usize> {
-        let mut filled = 0;
-        while filled < space.len() {
-            match self.session.reader().read(&mut space[filled..]) {
-                Ok(0) => break,
-                Ok(count) => filled += count,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    let received = self.session.read_tls(socket);
-                    if would_block(&received) && filled > 0 {
-                        break;
-                    }
-                    if received? == 0 {
-                        break;
-                    }
-                    if let Err(error) = self.session.process_new_packets() {
-                        // Sends the TLS alert with the reason.
-                        drop(self.push(socket));
-                        return Err(io::Error::new(io::ErrorKind::InvalidData, error));
-                    }
-                }
-                // Many clients close the connection without closing the TLS session.
-                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(filled)
-    }
-
-    fn write(&mut self, socket: &mut TcpStream, bytes: &[u8]) -> io::Result<usize> {
-        self.push(socket)?;
-        let count = self.session.writer().write(bytes)?;
-        let pushed = self.push(socket);
-        if count == 0 {
-            return Err(io::ErrorKind::WouldBlock.into());
-        }
-        if would_block(&pushed) {
-            return Ok(count);
-        }
-        pushed.map(|()| count)
-    }
-
-    /// Writes encrypted bytes to the socket.
-    fn push(&mut self, socket: &mut TcpStream) -> io::Result<()> {
-        while self.session.wants_write() {
-            self.session.write_tls(socket)?;
-        }
-        Ok(())
+    fn on<'s>(&'s mut self, socket: &'s mut TcpStream) -> TlsIo<'s, &'s mut TcpStream> {
+        let session = &mut self.session;
+        TlsIo { session, socket }
     }
 }

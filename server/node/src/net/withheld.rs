@@ -5,6 +5,7 @@
 //!                               ▲ parts[0]            ▲ parts[1]            ▲ judged
 //! ```
 
+use crate::base::inbox::Inbox;
 use crate::base::machine::uptime_ms;
 use crate::instance::identity::StoredRole;
 use crate::instance::patience::{Patience, Stake};
@@ -123,8 +124,11 @@ impl Withheld {
 }
 
 /// The barriers of one worker.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Barriers {
+    inbox: Arc<Inbox>,
+    /// Whether a reply of this turn or an earlier one still waits.
+    is_waiting: bool,
     /// The barrier after the commands of this turn, once a reply has needed it.
     current: Option<Arc<Barrier>>,
     /// A barrier that is late. No new commands run until it opens, because their replies would wait too.
@@ -132,10 +136,33 @@ pub(super) struct Barriers {
 }
 
 impl Barriers {
+    pub(super) fn new(server: &Server, inbox: &Arc<Inbox>) -> Self {
+        server.instance.logs.enrol_worker(Arc::clone(inbox));
+        Self {
+            inbox: Arc::clone(inbox),
+            is_waiting: false,
+            current: None,
+            stuck: None,
+        }
+    }
+
+    /// Whether replies wait for a majority. Valid from the end of a turn until the next one begins.
+    #[inline]
+    pub(super) fn is_waiting(&self) -> bool {
+        self.is_waiting
+    }
+
+    /// Whether replies of this very turn may wait for a majority.
+    #[inline]
+    pub(super) fn has_begun_waiting(&self) -> bool {
+        self.is_waiting && self.current.is_some()
+    }
+
     #[inline]
     pub(super) fn begin_turn(&mut self, server: &Server, turn: &mut Turn) {
         let (quorum, store) = (&server.instance.quorum, &server.instance.store);
         self.current = None;
+        self.is_waiting = false;
         self.stuck
             .take_if(|it| it.passage(quorum, store) != Passage::Pending);
         if self.stuck.is_some() {
@@ -181,7 +208,7 @@ impl Barriers {
             }
         }
         if !withheld.parts.is_empty() {
-            server.instance.logs.await_commit();
+            self.inbox.await_commit();
         }
         while let Some(Part { start, barrier, .. }) = withheld.parts.front() {
             let passage = barrier.passage(quorum, store);
@@ -201,6 +228,7 @@ impl Barriers {
             }
             return Err(Dropped::new(*start, view.patience, withheld.stake()));
         }
+        self.is_waiting |= !withheld.parts.is_empty();
         Ok(())
     }
 }

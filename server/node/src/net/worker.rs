@@ -14,6 +14,7 @@ use crate::base::inbox::{INBOX, Inbox, Ticket};
 use crate::base::writes::{Write, WriteStatus};
 use crate::commands;
 use crate::commands::{Successor, Wait};
+use crate::replication::direct::DirectLinks;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use crate::state::turn_boundary::{begin_turn, read_clocks, write_logs};
@@ -21,6 +22,7 @@ use mio::{Events, Poll};
 use slab::Slab;
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
+use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
@@ -56,6 +58,7 @@ pub struct Worker {
     turn: Turn,
     stalls: StallWatch,
     barriers: Barriers,
+    direct: DirectLinks,
     limits: Limits,
     housekept: Instant,
     /// Generation of the users that was applied to all connections.
@@ -76,7 +79,8 @@ impl Worker {
         let counts = server.stats.commands.register();
         Self {
             stalls: StallWatch::new(&server.instance.tenure),
-            barriers: Barriers::default(),
+            barriers: Barriers::new(&server, &inbox),
+            direct: DirectLinks::default(),
             poll,
             inbox,
             server,
@@ -101,18 +105,7 @@ impl Worker {
         self.server.instance.elections.enrol_worker();
         let mut events = Events::with_capacity(1024);
         loop {
-            let sleep_max = HOUSEKEEPING.min(self.stalls.sleep_max());
-            let timeout = match self.deadlines.first() {
-                _ if !self.again.is_empty() => Duration::ZERO,
-                Some((end, _)) => sleep_max.min(end.saturating_duration_since(Instant::now())),
-                None => sleep_max,
-            };
-            let pause = self.server.pause.present();
-            let timeout = pause.map_or(timeout, |(_, left)| timeout.min(left));
-            let timeout = self
-                .throttle_wait()
-                .map_or(timeout, |wait| timeout.min(wait));
-            match self.poll.poll(&mut events, Some(timeout)) {
+            match self.wait(&mut events) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => {
                     tracing::error!(
@@ -175,6 +168,54 @@ impl Worker {
             if stop {
                 return;
             }
+        }
+    }
+
+    /// Returns the time until the next turn is due without an event.
+    fn timeout(&mut self) -> Duration {
+        let sleep_max = HOUSEKEEPING.min(self.stalls.sleep_max());
+        let timeout = match self.deadlines.first() {
+            _ if !self.again.is_empty() => Duration::ZERO,
+            Some((end, _)) => sleep_max.min(end.saturating_duration_since(Instant::now())),
+            None => sleep_max,
+        };
+        let pause = self.server.pause.present();
+        let timeout = pause.map_or(timeout, |(_, left)| timeout.min(left));
+        self.throttle_wait()
+            .map_or(timeout, |wait| timeout.min(wait))
+    }
+
+    /// Waits for events. While replies wait for a majority, it also reads the acks of the voters.
+    fn wait(&mut self, events: &mut Events) -> io::Result<()> {
+        let timeout = self.timeout();
+        let Some(links) = self.server.links() else {
+            return self.poll.poll(events, Some(timeout));
+        };
+        self.direct.refresh(&links.shared);
+        if !self.barriers.is_waiting() {
+            self.inbox.end_commit_wait();
+            return self.poll.poll(events, Some(timeout));
+        }
+        if !self.direct.has_lent() {
+            return self.poll.poll(events, Some(timeout));
+        }
+        if self.direct.wait(self.poll.registry().as_fd(), timeout)? {
+            self.poll.poll(events, Some(Duration::ZERO))?;
+        } else {
+            events.clear();
+        }
+        // The turn that follows checks all waiting replies, so it needs no wake-up for these acks.
+        self.inbox.end_commit_wait();
+        self.direct.receive(&links.shared);
+        let users = &self.server.frontend.users;
+        users.apply_committed(&self.server.instance);
+        Ok(())
+    }
+
+    /// Sends the written records to the voters, if their links are lent.
+    fn send_records(&self) {
+        if let Some(links) = self.server.links() {
+            self.direct.send(&links.shared);
         }
     }
 
@@ -335,9 +376,13 @@ impl Worker {
         self.count_buffers(index);
     }
 
-    /// Writes the log once for all commands, then sends the replies.
+    /// Writes the log once for all commands, then sends the records and the replies.
     fn end_turn(&mut self) {
+        let has_written = !self.turn.touched.is_empty();
         write_logs(&self.server, &mut self.turn);
+        if has_written {
+            self.send_records();
+        }
         if !self.forgotten.is_empty() && !self.server.scripts.is_busy() {
             for wait in std::mem::take(&mut self.forgotten) {
                 end_wait(&self.server, &wait);
@@ -348,6 +393,10 @@ impl Worker {
         self.unpark();
         for index in std::mem::take(&mut self.sending) {
             self.send(index);
+        }
+        // The replies may wait for the records of another thread, such as that of a long script.
+        if !has_written && self.barriers.has_begun_waiting() {
+            self.send_records();
         }
     }
 

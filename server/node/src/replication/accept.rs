@@ -3,9 +3,11 @@
 use super::authenticate::{HandshakeError, Purpose, accept_hello};
 use super::downstream::Downstream;
 use super::handshake::{local, remember_as_source, welcome};
-use super::send::send_frames;
+use super::hear::read_receiver;
+use super::send::{SendError, send_frames};
 use super::shared::{Settings, Shared};
-use super::wire::{WireError, read_frame, write_message};
+use super::voter_task::VoterTask;
+use super::wire::{WireError, write_message};
 use super::{audit, call_transport, conflicts, handover, overruled, repair, swaps};
 use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use crate::base::machine::now;
@@ -18,22 +20,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::handshake::{Held, decide};
-use tandem_link::message::CONFLICTS_WANTED;
 use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_proto::Epoch;
 use tandem_proto::status::LinkKind;
 use tandem_store::earlier::EarlierReceiver;
-use tokio::io::{AsyncRead, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 /// Timeout for the last message to a receiver.
 const LAST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for the message that ends an established link.
+const BYE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for the TLS handshake.
 const TLS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Largest message of a receiver, in bytes: its version vector after a full resync.
-const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// Limits of connections before the hello.
 pub(crate) const UNAUTHENTICATED_LIMITS: Bounds = Bounds {
     total: 256,
@@ -222,7 +222,7 @@ fn fetch_if_ahead(shared: &Arc<Shared>, hello: &Hello, welcome: &Welcome, host: 
 async fn serve_connection(
     shared: &Arc<Shared>,
     settings: &Settings,
-    socket: Socket,
+    mut socket: Socket,
     hello: &Arc<Hello>,
     answer: &HelloOutcome,
     host: String,
@@ -233,18 +233,42 @@ async fn serve_connection(
     let receiver = Arc::new(Receiver::new(hello, host, owner, now()));
     let said = (hello, welcome);
     let session = SourceSession::begin(store, endpoint, &receiver, said, settings.source, now());
-    let (mut reading, mut writing) = tokio::io::split(socket);
     let mut session = match session {
         Ok(session) => session,
         Err(error) => {
             let message = Message::Bye {
                 reason: error.to_string(),
             };
-            return write_message(&mut writing, &message, LAST_MESSAGE_TIMEOUT).await;
+            return write_message(&mut socket, &message, LAST_MESSAGE_TIMEOUT).await;
         }
     };
     let downstream = Arc::new(Downstream::new(Arc::clone(&receiver), hello));
-    let entered = enter(shared, &downstream);
+    if session.has_leader() {
+        let mut task = VoterTask::new(shared, &downstream, session, socket, settings.timeout)?;
+        let bye = attend(shared, &downstream, hello, answer, Box::pin(task.run())).await;
+        return task.end(&bye, BYE_TIMEOUT).await;
+    }
+    let (mut reading, mut writing) = tokio::io::split(socket);
+    let exchange = Box::pin(async {
+        tokio::select! {
+            ended = send_frames(shared, settings, &downstream, &mut session, &mut writing) => ended,
+            ended = read_receiver(shared, settings, &downstream, &mut reading) => ended.map_err(SendError::from),
+        }
+    });
+    let bye = attend(shared, &downstream, hello, answer, exchange).await;
+    write_message(&mut writing, &bye, BYE_TIMEOUT).await
+}
+
+/// Lists the receiver, and runs `exchange` with the link's other duties until one ends. Returns the last message.
+async fn attend(
+    shared: &Arc<Shared>,
+    downstream: &Arc<Downstream>,
+    hello: &Hello,
+    answer: &HelloOutcome,
+    exchange: impl Future<Output = Result<(), SendError>>,
+) -> Message<'static> {
+    let receiver = &downstream.receiver;
+    let entered = enter(shared, downstream);
     // Databases may have been swapped since the hello.
     swaps::close_refused(shared);
     tracing::info!(
@@ -255,15 +279,10 @@ async fn serve_connection(
         "receiver attached"
     );
     let reason = tokio::select! {
-        ended = send_frames(shared, settings, &downstream, &mut session, &mut writing) => {
-            ended.err().map(|error| error.to_string())
-        }
-        ended = read_receiver(shared, settings, &downstream, &mut reading) => {
-            ended.err().map(|error| error.to_string())
-        }
+        ended = exchange => ended.err().map(|error| error.to_string()),
         reason = downstream.closed() => Some(reason),
-        never = Box::pin(audit::run(shared, &downstream, welcome)) => match never {},
-        never = Box::pin(overruled::serve(shared, &downstream)) => match never {},
+        never = Box::pin(audit::run(shared, downstream, &answer.welcome)) => match never {},
+        never = Box::pin(overruled::serve(shared, downstream)) => match never {},
         reason = until_rejected(shared, hello, answer) => Some(reason),
     };
     drop(entered);
@@ -274,8 +293,7 @@ async fn serve_connection(
         reason = reason.as_str(),
         "receiver detached"
     );
-    let message = Message::Bye { reason };
-    write_message(&mut writing, &message, Duration::from_millis(500)).await
+    Message::Bye { reason }
 }
 
 /// Removes the receiver from the list when the link ends.
@@ -302,58 +320,6 @@ fn enter<'s>(shared: &'s Shared, downstream: &Arc<Downstream>) -> Entered<'s> {
     }
     list.push(Arc::clone(downstream));
     Entered(shared, Arc::clone(downstream))
-}
-
-/// Reads the receiver's messages until the link ends.
-pub(crate) async fn read_receiver(
-    shared: &Shared,
-    settings: &Settings,
-    downstream: &Downstream,
-    socket: &mut (impl AsyncRead + Unpin),
-) -> Result<(), WireError> {
-    let (mut socket, mut buffer) = (BufReader::new(socket), Vec::new());
-    loop {
-        read_frame(
-            &mut socket,
-            &mut buffer,
-            MESSAGE_BYTES_MAX,
-            settings.timeout,
-        )
-        .await?;
-        let message = Message::decode(&buffer)?;
-        let now = now();
-        shared.upgrade.meet(downstream.version, now.uptime_ms);
-        shared.upgrade.hear(&message, now.uptime_ms);
-        if let Message::AuditAnswer { answer } = message {
-            downstream.deliver_answer(answer)?;
-            continue;
-        }
-        if let Message::Conflicts { packed } = message {
-            overruled::import(shared, packed);
-            continue;
-        }
-        if let Message::Pong {
-            asked_ms: CONFLICTS_WANTED,
-            ..
-        } = message
-        {
-            downstream.conflicts_wanted.notify_one();
-        }
-        let outcome = downstream.receiver.message(&shared.endpoint, message, now);
-        let outcome = outcome.map_err(|confused| WireError::Unexpected(confused.0))?;
-        if outcome.may_send {
-            downstream.wake.notify_one();
-        }
-        if outcome.has_committed {
-            shared.instance.logs.announce_committed();
-        }
-        if outcome.is_ack {
-            shared.instance.logs.acknowledged.announce();
-        }
-        if outcome.has_ended {
-            return Ok(());
-        }
-    }
 }
 
 /// Resolves when this instance has changed so that it would refuse the link or belongs to another

@@ -65,10 +65,15 @@ impl Downstream {
         self.close.notify_one();
     }
 
+    /// Returns the reason if the link has to end.
+    pub(super) fn closing(&self) -> Option<String> {
+        self.closing.lock().clone()
+    }
+
     /// Resolves with the reason when the link has to end.
     pub(crate) async fn closed(&self) -> String {
         loop {
-            if let Some(reason) = self.closing.lock().clone() {
+            if let Some(reason) = self.closing() {
                 return reason;
             }
             self.close.notified().await;

@@ -109,6 +109,12 @@ impl Links {
         }
     }
 
+    /// Returns how often an I/O thread has sent records to a voter itself.
+    pub fn direct_batches(&self) -> u64 {
+        let links = &self.shared.voter_links;
+        links.direct_batches.load(Ordering::Relaxed)
+    }
+
     /// Ends the links of all replicas, so that they repeat their handshakes.
     pub(crate) fn close_replicas(&self, reason: &str) {
         let receivers = self.shared.receivers.lock();

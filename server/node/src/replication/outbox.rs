@@ -46,8 +46,14 @@ impl Outbox {
         has_room
     }
 
-    /// Appends the messages that can be sent now.
-    pub(super) fn take(&self, session: &SourceSession, out: &mut Vec<u8>) {
+    /// Appends the messages that can be sent now, until they exceed `bytes_max`. Returns whether it has stopped there.
+    pub(super) fn take(
+        &self,
+        session: &SourceSession,
+        bytes_max: usize,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let before = out.len();
         let mut waiting = self.waiting.lock();
         let (bytes, messages) = &mut *waiting;
         while let Some(next) =
@@ -55,6 +61,10 @@ impl Outbox {
         {
             *bytes -= next.frame.len();
             out.extend_from_slice(&next.frame);
+            if out.len() - before > bytes_max {
+                return true;
+            }
         }
+        false
     }
 }

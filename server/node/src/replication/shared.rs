@@ -8,6 +8,7 @@ use super::outbox::Waiting;
 use super::repair_state::RepairState;
 use super::seen_messages::SeenMessages;
 use super::upstream::{Request, Upstream};
+use super::voter_links::VoterLinks;
 use super::wire::WireError;
 use super::{reservations, scan};
 use crate::base::live::LiveSet;
@@ -43,6 +44,8 @@ pub(crate) struct Shared {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) receivers: Mutex<Vec<Arc<Downstream>>, order::Receivers>,
+    /// Those of the receivers that follow this instance as their leader.
+    pub(super) voter_links: VoterLinks,
     /// The shards that fetch a partition, by its number. The log is kept while their sessions last.
     pub(crate) tunnels: Mutex<BTreeMap<u32, LiveSet<Receiver>>>,
     pub(crate) dials: Mutex<Vec<Arc<Upstream>>, order::Dials>,
@@ -125,6 +128,7 @@ impl Shared {
             endpoint: Arc::new(endpoint),
             runtime: tokio::runtime::Handle::current(),
             receivers: Mutex::default(),
+            voter_links: VoterLinks::default(),
             tunnels: Mutex::default(),
             dials: Mutex::default(),
             requested: Mutex::default(),

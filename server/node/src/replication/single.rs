@@ -1,9 +1,9 @@
 //! A session for one database in one direction, over a pipe. It is that of two peers, without their agreement on a
 //! data set and its members. Duplications and moves of partitions bring their own.
 
-use super::accept::read_receiver;
 use super::downstream::Downstream;
 use super::handshake::{Adoption, Agreed, hello};
+use super::hear::read_receiver;
 use super::pieces::SentPiece;
 use super::receive::pull;
 use super::send::send_frames;

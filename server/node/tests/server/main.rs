@@ -31,6 +31,7 @@ mod import;
 mod info;
 mod keyspace_events;
 mod large;
+mod lent_links;
 mod limits;
 mod logins;
 mod lost;

@@ -259,6 +259,12 @@ impl Site {
         std::iter::from_fn(|| slots.take()).collect::<Vec<_>>()
     }
 
+    /// Returns how often its I/O threads have sent records to a voter themselves.
+    pub(crate) fn direct_batches(&self) -> u64 {
+        let server = self.running.as_ref().expect("it runs").server();
+        server.links().expect("it has links").direct_batches()
+    }
+
     /// Whether it may have been replaced without its knowledge.
     pub(crate) fn has_lapsed(&self) -> bool {
         let server = self.running.as_ref().expect("it runs").server();

@@ -15,7 +15,7 @@ use tandem_link::message::{FRAME_BYTES_MAX, FRAME_HEAD, Lane, check_frame, frame
 use tandem_link::receiver::{
     ReceiveError, Switched, control, has_objects_to_compare, held_databases, reason_to_redial,
 };
-use tandem_link::source::{Receiver, SourceSettings, check_not_cloned};
+use tandem_link::source::{Backlog, Receiver, SourceSettings, check_not_cloned};
 use tandem_link::{
     FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Version,
     Welcome,
@@ -356,7 +356,12 @@ impl Link {
                 break;
             }
             let mut out = Vec::new();
-            let stepped = session.step(store, now, &mut out);
+            let mut stepped = session
+                .step_in_memory(store, now, &mut out)
+                .map(|it| it == Backlog::OnDisk);
+            if matches!(stepped, Ok(true)) {
+                stepped = session.step(store, now, &mut out);
+            }
             if stepped.is_ok() {
                 session.pulse(now, &mut out)?;
             }

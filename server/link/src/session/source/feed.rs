@@ -20,7 +20,7 @@ use tandem_merge::record::peek;
 use tandem_merge::{Dot, OriginIndex, VersionVector};
 use tandem_proto::status::LinkState;
 use tandem_store::database::Sending;
-use tandem_store::log::{Class, LogReader, ReadError};
+use tandem_store::log::{Class, LogReader, ReadError, RecentBudget};
 use tandem_store::resync::Source;
 use tandem_store::{Database, Lsn, StoreError};
 
@@ -63,6 +63,17 @@ impl From<ReadError> for FeedError {
             other => Self::Read(other),
         }
     }
+}
+
+/// The work that a session could do now, from the least to the most expensive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Backlog {
+    /// Nothing can be sent.
+    Empty,
+    /// Records can be sent, and all of them are in memory.
+    InMemory,
+    /// The next step may read files, or wait for a scan.
+    OnDisk,
 }
 
 /// Stage of the transfer.
@@ -122,6 +133,8 @@ pub(super) struct Feed {
     _sending: Option<Sending>,
     /// The permit of `Endpoint::voter_turn`, held until the voter has completed its full resync of a partition.
     turn: Option<Permit>,
+    /// Present if new records are kept in memory for the receiver.
+    budget: Option<RecentBudget>,
 }
 
 impl Feed {
@@ -170,7 +183,13 @@ impl Feed {
             floor,
             _sending: sending,
             turn: None,
+            budget: None,
         })
+    }
+
+    /// Keeps new records in memory until they are sent, once the log is streamed.
+    pub(super) fn keep_recent(&mut self, budget: RecentBudget) {
+        self.budget = Some(budget);
     }
 
     /// Returns the LSN that is read next.
@@ -231,6 +250,34 @@ impl Feed {
         }
     }
 
+    fn is_in_memory(&self, limit: Lsn) -> bool {
+        matches!(self.stage, Stage::Stream) && self.reader.is_in_memory(limit)
+    }
+
+    /// Appends the next batch to `out` if it is in memory. Returns the work that remains.
+    pub(super) fn step_in_memory(
+        &mut self,
+        endpoint: &Endpoint,
+        receiver: &Receiver,
+        out: &mut Vec<u8>,
+    ) -> Result<Backlog, FeedError> {
+        if !self.is_ready(endpoint, receiver) {
+            return Ok(Backlog::Empty);
+        }
+        let limit = self.limit();
+        if !self.is_in_memory(limit) {
+            return Ok(Backlog::OnDisk);
+        }
+        self.records(receiver, limit, out)?;
+        Ok(if !self.can_send_log(receiver) {
+            Backlog::Empty
+        } else if self.is_in_memory(self.limit()) {
+            Backlog::InMemory
+        } else {
+            Backlog::OnDisk
+        })
+    }
+
     /// Appends the next batch to `out`. Returns whether there was any work.
     pub(super) fn step(
         &mut self,
@@ -278,7 +325,13 @@ impl Feed {
                 let streams = LinkState::Streaming;
                 receiver.progress(number, |progress| progress.state = streams);
             }
-            Stage::Stream | Stage::Log => self.records(receiver, out)?,
+            Stage::Stream => {
+                if let Some(budget) = &self.budget {
+                    self.reader.keep_recent(budget);
+                }
+                self.records(receiver, self.limit(), out)?;
+            }
+            Stage::Log => self.records(receiver, self.limit(), out)?,
         }
         Ok(true)
     }
@@ -320,7 +373,7 @@ impl Feed {
     fn scan(&mut self, receiver: &Receiver, out: &mut Vec<u8>) -> Result<(), FeedError> {
         if receiver.resumes && self.can_send_log(receiver) {
             let limit = self.limit();
-            self.records(receiver, out)?;
+            self.records(receiver, limit, out)?;
             // The log goes first, because it may be purged, while the scan can wait.
             if self.reader.lsn() < limit {
                 return Ok(());
@@ -343,9 +396,13 @@ impl Feed {
         Ok(())
     }
 
-    fn records(&mut self, receiver: &Receiver, out: &mut Vec<u8>) -> Result<(), FeedError> {
-        // Read the limit before announcing, so that the origins of all records up to it are announced.
-        let limit = self.limit();
+    /// Appends a batch of the records up to `limit`, after announcing their origins.
+    fn records(
+        &mut self,
+        receiver: &Receiver,
+        limit: Lsn,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FeedError> {
         let view = self.announce(receiver, out)?;
         let filters = matches!(self.stage, Stage::Stream);
         let number = self.database.number;

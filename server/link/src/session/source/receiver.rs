@@ -397,8 +397,8 @@ impl Receiver {
         endpoint.quorum.count(term, &report)
     }
 
-    /// Whether a majority had the records of its last ack before it, so that no reply has waited for it. This is never
-    /// true of all voters at once, and ends with the first ack that a commit needs.
+    /// Whether a majority had the records of its last ack before it, so that no reply has waited for it. This ends
+    /// with the first ack that a commit needs.
     pub fn is_spare(&self) -> bool {
         self.has_voted() && self.is_spare.load(Ordering::Relaxed)
     }

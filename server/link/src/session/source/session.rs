@@ -1,6 +1,6 @@
 //! Sends all databases to one receiver, each within its window.
 
-use super::feed::{Audience, Feed, FeedError};
+use super::feed::{Audience, Backlog, Feed, FeedError};
 use super::prefix::{Prefix, PrefixFeed};
 use super::pulse::Pulse;
 use super::receiver::{DatabaseProgress, Receiver};
@@ -19,7 +19,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::database::Sending;
+use tandem_store::log::RecentBudget;
 use tandem_store::{Database, Lsn, Store};
+
+/// Number of full batches that are kept in memory for a replica of a leader, over all databases.
+const RECENT_BATCHES_MAX: usize = 4;
 
 /// Whether an answer only repeats the receiver's own state, because this instance did not have the partition. If the
 /// partition has returned since, the answer may not match its table of origins.
@@ -52,6 +56,8 @@ pub struct SourceSession {
     reservations: u64,
     /// Present if the receiver is a replica of a leader.
     pulse: Option<Pulse>,
+    /// Limits the unsent records that are kept in memory for such a replica.
+    budget: RecentBudget,
     /// Databases in which a replica was ahead before this instance became its primary. Only a handshake with a primary
     /// starts their handover.
     behind: Vec<Arc<Database>>,
@@ -112,6 +118,7 @@ impl SourceSession {
             last: 0,
             reservations: 0,
             pulse: term.map(Pulse::new),
+            budget: RecentBudget::new(RECENT_BATCHES_MAX * settings.sizes.bytes),
             behind: Vec::new(),
         };
         let is_early = hello.kind == LinkKind::Replica
@@ -187,7 +194,7 @@ impl SourceSession {
             _ => Audience::Outsider,
         };
         let sizes = self.settings.sizes;
-        let feed = Feed::new(
+        let mut feed = Feed::new(
             database,
             Arc::clone(&view),
             verdict,
@@ -195,6 +202,9 @@ impl SourceSession {
             sizes,
             (audience, sending),
         )?;
+        if audience == Audience::Follower {
+            feed.keep_recent(self.budget.clone());
+        }
         let numbering = theirs.map_or_else(Vec::new, |held| {
             held.origins.iter().map(|(_, origin)| origin).collect()
         });
@@ -238,11 +248,16 @@ impl SourceSession {
         })
     }
 
+    /// Whether there is work besides that of the feeds.
+    fn has_other_work(&self, store: &Store) -> bool {
+        self.new_databases(store).next().is_some()
+            || self.prefixes.iter().any(|it| it.is_ready(&self.receiver))
+    }
+
     /// Whether [`step`](Self::step) has work now. A full resync that waits for a permit can become
     /// ready without an event, so the caller should check once a second.
     pub fn is_ready(&self, store: &Store) -> bool {
-        self.new_databases(store).next().is_some()
-            || self.prefixes.iter().any(|it| it.is_ready(&self.receiver))
+        self.has_other_work(store)
             || self
                 .feeds
                 .values()
@@ -290,8 +305,38 @@ impl SourceSession {
         Ok(false)
     }
 
-    /// Appends the messages of quorum mode that are due. Must follow each [`step`](Self::step), before its frames are
-    /// sent. Returns the milliseconds after which to call it again, or `None` if the receiver does not follow a leader.
+    /// Appends a batch of each database whose unsent records are all in memory, and returns the work that remains. Unlike
+    /// [`step`](Self::step), it does not wait for the disk. Only a replica of a leader has records in memory.
+    pub fn step_in_memory(
+        &mut self,
+        store: &Store,
+        now: Now,
+        out: &mut Vec<u8>,
+    ) -> Result<Backlog, FeedError> {
+        let before = out.len();
+        let mut backlog = Backlog::Empty;
+        for feed in self.feeds.values_mut() {
+            backlog = backlog.max(feed.step_in_memory(&self.endpoint, &self.receiver, out)?);
+        }
+        if out.len() > before
+            && let Some(pulse) = &mut self.pulse
+        {
+            pulse.sent_records(now);
+        }
+        Ok(if self.has_other_work(store) {
+            Backlog::OnDisk
+        } else {
+            backlog
+        })
+    }
+
+    /// Whether the receiver is a replica of a leader.
+    pub fn has_leader(&self) -> bool {
+        self.pulse.is_some()
+    }
+
+    /// Appends the messages of quorum mode that are due. Must follow each step, before its frames are sent.
+    /// Returns the milliseconds after which to call it again, or `None` if the receiver does not follow a leader.
     pub fn pulse(&mut self, now: Now, out: &mut Vec<u8>) -> Result<Option<u64>, FeedError> {
         let quorum = &self.endpoint.quorum;
         let Some(pulse) = &mut self.pulse else {

@@ -1,0 +1,68 @@
+//! Handles the messages of a receiver on the source's side.
+
+use super::downstream::Downstream;
+use super::overruled;
+use super::shared::{Settings, Shared};
+use super::wire::{WireError, read_frame};
+use crate::base::machine::now;
+use tandem_link::message::CONFLICTS_WANTED;
+use tandem_link::source::MessageOutcome;
+use tandem_link::{Message, Now};
+use tokio::io::{AsyncRead, BufReader};
+
+/// Largest message of a receiver, in bytes: its version vector after a full resync.
+pub(super) const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// Handles one message, and wakes the clients in `WAIT`. The rest of the outcome is left to the caller.
+pub(super) fn hear(
+    shared: &Shared,
+    downstream: &Downstream,
+    message: Message<'_>,
+    now: Now,
+) -> Result<MessageOutcome, WireError> {
+    shared.upgrade.meet(downstream.version, now.uptime_ms);
+    shared.upgrade.hear(&message, now.uptime_ms);
+    match message {
+        Message::AuditAnswer { answer } => {
+            downstream.deliver_answer(answer)?;
+            return Ok(MessageOutcome::default());
+        }
+        Message::Conflicts { packed } => {
+            overruled::import(shared, packed);
+            return Ok(MessageOutcome::default());
+        }
+        Message::Pong {
+            asked_ms: CONFLICTS_WANTED,
+            ..
+        } => downstream.conflicts_wanted.notify_one(),
+        _ => {}
+    }
+    let outcome = downstream.receiver.message(&shared.endpoint, message, now);
+    let outcome = outcome.map_err(|confused| WireError::Unexpected(confused.0))?;
+    if outcome.is_ack {
+        shared.instance.logs.acknowledged.announce();
+    }
+    Ok(outcome)
+}
+
+/// Reads the messages of a receiver that follows no leader, and so commits nothing, until the link ends.
+pub(super) async fn read_receiver(
+    shared: &Shared,
+    settings: &Settings,
+    downstream: &Downstream,
+    socket: &mut (impl AsyncRead + Unpin),
+) -> Result<(), WireError> {
+    let mut socket = BufReader::new(socket);
+    let mut buffer = Vec::new();
+    let timeout = settings.timeout;
+    loop {
+        read_frame(&mut socket, &mut buffer, MESSAGE_BYTES_MAX, timeout).await?;
+        let outcome = hear(shared, downstream, Message::decode(&buffer)?, now())?;
+        if outcome.may_send {
+            downstream.wake.notify_one();
+        }
+        if outcome.has_ended {
+            return Ok(());
+        }
+    }
+}
