@@ -366,7 +366,7 @@ impl<'a> EffectReader<'a> {
 
     /// Returns the size of the effects that are left, in bytes.
     #[inline]
-    pub(crate) fn bytes_left(&self) -> usize {
+    pub fn bytes_left(&self) -> usize {
         self.reader.rest().len()
     }
 

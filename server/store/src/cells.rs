@@ -6,6 +6,7 @@ mod copy;
 mod flush;
 mod guards;
 mod key;
+mod lanes;
 mod leaves;
 mod observe;
 mod read_ahead;
@@ -18,6 +19,7 @@ mod write;
 
 pub(crate) use guards::Guards;
 pub(crate) use key::KeyGuard;
+pub(crate) use lanes::{Part, Residence, Step};
 pub use read_ahead::ReadAhead;
 pub(crate) use replace::is_replacement;
 pub use visit::GoesOn;

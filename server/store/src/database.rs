@@ -4,6 +4,7 @@
 //! lock; a stripe lock may wait for a tree read of a cold key.
 
 mod apply;
+mod batch;
 mod begin;
 mod checkpoint;
 mod closed;
@@ -42,6 +43,7 @@ mod waiting;
 
 pub use apply::{Applied, OriginMap};
 pub(crate) use apply::{is_at_writer_state, lock_effects};
+pub use batch::Batch;
 pub use begin::Repair;
 pub use detached::{DetachedKey, KeyVersion};
 pub use due_on_disk::Garbage;

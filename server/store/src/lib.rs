@@ -9,6 +9,7 @@ mod cold;
 mod commit_point;
 pub mod conflicts;
 pub mod counts;
+mod crew;
 pub mod database;
 mod direct;
 pub mod disk;
@@ -43,6 +44,7 @@ pub mod tree;
 mod unsaved;
 pub mod usage;
 
+pub use crew::Crew;
 pub use database::{Access, Database, KeyView, Locked, LockedKey, LockedView, Options, Receipt};
 pub use direct::DirectReader;
 pub use error::{ResyncError, StoreError};

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use tandem_merge::Kind;
-use tandem_store::{Database, Store};
+use tandem_store::{Crew, Database, Store};
 
 /// The types that keys had before a record; `None` for a key that did not exist.
 pub type PreviousKinds = BTreeMap<Vec<u8>, Option<Kind>>;
@@ -13,6 +13,12 @@ pub type PreviousKinds = BTreeMap<Vec<u8>, Option<Kind>>;
 pub trait Host {
     /// Returns the databases.
     fn store(&self) -> &Store;
+
+    /// Returns the threads for a large batch of records, unless those have to be applied one by one. With a crew,
+    /// [`Self::previous_kinds`] is not asked, and [`Self::applied`] may be called after later records were applied.
+    fn crew(&self) -> Option<&Crew> {
+        None
+    }
 
     /// Returns the types that [`Self::applied`] needs to know, before a record is applied.
     fn previous_kinds(&self, _database: &Database, _record: &[u8]) -> PreviousKinds {

@@ -9,6 +9,7 @@
 
 mod acks;
 mod control;
+mod delivery;
 mod error;
 mod estimate;
 mod full_resync;
@@ -21,6 +22,7 @@ mod voting;
 
 pub use acks::{ACK_PERIOD_MS, Acks};
 pub use control::{Ended, control};
+pub use delivery::LARGE_BATCH_BYTES;
 pub use error::ReceiveError;
 pub(crate) use full_resync::CHUNK_BYTES_MAX;
 pub use hello::{has_objects_to_compare, held_databases, reason_to_redial, request_refills};

@@ -1,7 +1,7 @@
 //! Applies records from other instances, and appends them to the local log.
 
-use super::Database;
 use super::survey::Survey;
+use super::{Commit, Database};
 use crate::cells::{Guards, is_replacement};
 use crate::error::StoreError;
 use crate::hash::hash_key;
@@ -143,7 +143,6 @@ impl Database {
         if let Some(survey) = survey {
             survey.finish(self, &mut guards);
         }
-        let mut encoded = Vec::with_capacity(64);
         let mut guard = self.commit.lock();
         let commit = &mut *guard;
         let own = commit.own;
@@ -156,25 +155,12 @@ impl Database {
         {
             return Err(StoreError::NeedsState);
         }
-        header.encode(&mut encoded);
-        let history = &commit.history;
-        let lsn = commit
-            .frame
-            .append([&encoded, effects], &history.origins, &history.vv);
-        self.point.last_record.store(lsn, Ordering::Release);
-        let vector = match commit.history.context(&header) {
-            Context::Everything => None,
-            Context::Of { vector, .. } => Some(vector.clone()),
-        };
-        commit.history.note(&header);
+        let (lsn, vector) = self.log_admitted(commit, &header, effects);
         let has_numbering = mark::carries_swap(&header.closes);
         if has_numbering {
             self.note_numbering(commit);
         }
         drop(guard);
-        if vector.is_some() && !effects.is_empty() {
-            self.concurrent.fetch_add(1, Ordering::Relaxed);
-        }
         let record = RecordInfo::new(&header, vector.as_ref());
         let fresh = &mut || self.fresh_tree();
         let mut found = Found::new(self.number);
@@ -185,27 +171,53 @@ impl Database {
         let applied = self
             .cells
             .apply(&mut guards, effects, record, seen.as_ref(), fresh, search);
-        let old = applied.inspect_err(|error| {
-            // An invalid record is the sender's fault and has changed nothing.
-            if matches!(error, StoreError::Tree(_)) {
-                self.poison(error);
-            }
-        })?;
+        let old = applied.inspect_err(|error| self.note_failure(error))?;
         // The stripes are still locked, so no checkpoint can contain the record before the journal has its conflicts.
         self.note_found(found);
         if let Some(old) = old {
             self.retire(old);
         }
-        if guards.stripes().any(|stripe| stripe.interests.has_ready()) {
-            self.cells.has_ready.store(true, Ordering::Release);
-        }
-        self.has_news.store(true, Ordering::Release);
-        self.note_awaited(awaited);
+        self.note_applied(&guards, awaited);
         if has_numbering {
             drop(guards);
             self.announce_numbering();
         }
         Ok(Applied::Applied(dot, lsn))
+    }
+
+    /// Appends an admitted record to the log and the history. The caller holds the locks of its stripes. Returns its end,
+    /// and its context if it is concurrent with other records.
+    #[inline]
+    pub(super) fn log_admitted(
+        &self,
+        commit: &mut Commit,
+        header: &RecordHeader,
+        effects: &[u8],
+    ) -> (Lsn, Option<VersionVector>) {
+        commit.header.clear();
+        header.encode(&mut commit.header);
+        let history = &commit.history;
+        let lsn = commit
+            .frame
+            .append([&commit.header, effects], &history.origins, &history.vv);
+        self.point.last_record.store(lsn, Ordering::Release);
+        let vector = match commit.history.context(header) {
+            Context::Everything => None,
+            Context::Of { vector, .. } => Some(vector.clone()),
+        };
+        commit.history.note(header);
+        if vector.is_some() && !effects.is_empty() {
+            self.concurrent.fetch_add(1, Ordering::Relaxed);
+        }
+        (lsn, vector)
+    }
+
+    /// Handles a record that is in the log, and whose effects have failed.
+    pub(super) fn note_failure(&self, error: &StoreError) {
+        // An invalid record is the sender's fault and has changed nothing.
+        if matches!(error, StoreError::Tree(_)) {
+            self.poison(error);
+        }
     }
 
     /// Passes the result of a search for conflicts to the journal.
@@ -219,7 +231,12 @@ impl Database {
         }
     }
 
-    fn note_awaited(&self, awaited: Awaited) {
+    /// Raises the flags for the work that follows from applied records.
+    pub(super) fn note_applied(&self, guards: &Guards<'_>, awaited: Awaited) {
+        if guards.stripes().any(|stripe| stripe.interests.has_ready()) {
+            self.cells.has_ready.store(true, Ordering::Release);
+        }
+        self.has_news.store(true, Ordering::Release);
         if awaited.has_watermarks {
             self.owes_heartbeat.store(true, Ordering::Release);
         }
@@ -247,6 +264,23 @@ pub(crate) struct Awaited {
     has_claim: bool,
 }
 
+impl Awaited {
+    /// Adds the reasons in an effect. Fails if its watermarks are invalid.
+    #[inline]
+    pub(super) fn add(&mut self, effect: &Effect<'_>) -> Result<(), DecodeError> {
+        self.has_claim |= is_claim(effect);
+        self.has_watermarks |= !effect.watermarks().is_empty();
+        effect.watermarks().for_each(|_, _, _| {})
+    }
+
+    pub(super) fn join(self, other: Self) -> Self {
+        Self {
+            has_watermarks: self.has_watermarks || other.has_watermarks,
+            has_claim: self.has_claim || other.has_claim,
+        }
+    }
+}
+
 /// Locks and loads the keys of these effects. Fails for an invalid effect, before anything is changed.
 pub(crate) fn lock_effects<'c>(
     cells: &'c crate::cells::Cells,
@@ -259,9 +293,7 @@ pub(crate) fn lock_effects<'c>(
     let mut only_replaces = true;
     while let Some(effect) = reader.next_effect()? {
         only_replaces &= is_replacement(&effect);
-        awaited.has_claim |= is_claim(&effect);
-        awaited.has_watermarks |= !effect.watermarks().is_empty();
-        effect.watermarks().for_each(|_, _, _| {})?;
+        awaited.add(&effect)?;
         if let Effect::Copy { source, .. } = effect {
             keys.push(source);
         }

@@ -1,6 +1,7 @@
 //! Applies the messages of one source in order.
 
 use super::acks::Acks;
+use super::delivery::{Delivered, Delivery};
 use super::error::ReceiveError;
 use super::estimate::Estimate;
 use super::incoming::{Incoming, Resync, Switched};
@@ -8,9 +9,7 @@ use super::reason::Reason;
 use super::voting::{self, Voting};
 use crate::clock::Now;
 use crate::earlier::Version;
-use crate::message::{
-    Hello, Lead, Message, PackedRecords, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
-};
+use crate::message::{Hello, Lead, Message, Refusal, Rows, Verdict, Welcome, WelcomeDatabase};
 use crate::session::endpoint::Endpoint;
 use crate::session::hearing::{LinkNumber, Stage};
 use crate::session::host::Host;
@@ -18,12 +17,12 @@ use crate::session::milestone::{Extent, Milestone};
 use crate::session::state::{state_of, state_weight};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tandem_merge::{Dot, ORIGINS_MAX, Origin, Origins, VersionVector};
+use tandem_merge::{ORIGINS_MAX, Origin, Origins, VersionVector};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_proto::{InstanceId, ServerId};
-use tandem_store::database::{Applied, OriginMap};
+use tandem_store::database::OriginMap;
 use tandem_store::resync::{Chunk, FullResync};
 use tandem_store::{Lsn, StoreError};
 
@@ -517,44 +516,18 @@ impl ReceiverSession {
             return self.full_records(host, number, (lsn, packed), now, out);
         }
         let database = Arc::clone(&incoming.database);
-        if let Some(mut ahead) = database.cells.read_ahead() {
-            let mut records = PackedRecords::new(packed);
-            while let Ok(Some(record)) = records.next_record() {
-                ahead.add_record(record);
-            }
-            ahead.wait();
-        }
-        let view = &incoming.view;
-        let mut records = PackedRecords::new(packed);
-        let mut applied = 0;
-        let mut duplicates = 0;
-        let mut end = Lsn::ZERO;
-        let mut admitted = |dot: Dot| view.lock().raise_index(dot.origin, dot.sequence);
-        let outcome = loop {
-            let record = match records.next_record() {
-                Ok(Some(record)) => record,
-                Ok(None) => break Ok(()),
-                Err(error) => break Err(ReceiveError::Store(error.into())),
-            };
-            if async_group.is_some_and(|group| incoming.reveals_late_writes(record, group)) {
-                break Err(ReceiveError::LateWrites);
-            }
-            let previous = host.previous_kinds(&database, record);
-            match database.apply(record, &incoming.map, &mut admitted) {
-                Ok(Applied::Applied(_, lsn)) => {
-                    applied += 1;
-                    end = lsn;
-                    host.applied(number, record, &previous);
-                }
-                Ok(Applied::Skipped(_)) => duplicates += 1,
-                Err(error) => break Err(ReceiveError::Store(error)),
-            }
+        let delivery = Delivery {
+            host,
+            incoming,
+            async_group,
         };
+        let mut delivered = Delivered::default();
+        let outcome = delivery.run(packed, &mut delivered);
         self.progress.needs_replacement |= matches!(outcome, Err(ReceiveError::LateWrites));
-        self.progress.applied += applied;
-        self.progress.duplicates += duplicates;
+        self.progress.applied += delivered.applied;
+        self.progress.duplicates += delivered.duplicates;
         self.progress.appended = Some(number);
-        database.flush(end)?;
+        database.flush(delivered.end)?;
         outcome?;
         self.acknowledge(number, lsn, now, out);
         Ok(())
