@@ -32,6 +32,8 @@ macro_rules! order {
 }
 
 order! {
+    /// Held while a thread runs the reader and the writer of a link.
+    Transport,
     /// The backup, restore or move that a session is running.
     Transfer,
     /// Held by `SWAPDB` and by `DUP`.

@@ -12,6 +12,7 @@ pub(crate) mod plaintext;
 pub mod publication;
 pub mod random;
 pub(crate) mod tasks;
+pub(crate) mod threads;
 pub mod tls;
 pub(crate) mod tls_session;
 pub(crate) mod token_bucket;

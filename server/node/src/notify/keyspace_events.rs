@@ -129,6 +129,11 @@ impl Notifier {
         }
     }
 
+    /// Whether an enabled class depends on the types that keys had before a record.
+    pub fn needs_previous_kinds(&self) -> bool {
+        self.classes().intersects(EventClasses::TRANSITIONS)
+    }
+
     /// Reads the types of the keys of a record from another instance, if an enabled class depends on them.
     pub fn previous_kinds(
         &self,
@@ -136,7 +141,7 @@ impl Notifier {
         record: &[u8],
         now: impl FnOnce() -> Stamp,
     ) -> PreviousKinds {
-        if self.classes().intersects(EventClasses::TRANSITIONS) {
+        if self.needs_previous_kinds() {
             received::previous_kinds(database, record, now())
         } else {
             PreviousKinds::new()

@@ -1,9 +1,12 @@
 //! Limits of file descriptors for this process and for its clients.
 
+use crate::base::threads::PLANNED_THREADS;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Descriptors for links, probes, event loops and temporary files.
 const RESERVED: u64 = 96;
+/// Descriptors for each event loop beyond the [`PLANNED_THREADS`].
+const RESERVED_FOR_THREAD: u64 = 3;
 /// Descriptors for the log of each database: the newest segment, and one that ends or is sent.
 const RESERVED_FOR_LOG: u64 = 2;
 /// Number of open tables that take precedence over clients.
@@ -36,6 +39,12 @@ impl Descriptors {
             Err(_) => current,
         };
         Self(current.unwrap_or(u64::MAX))
+    }
+
+    /// Returns the descriptors that this many I/O threads leave.
+    pub(crate) fn beside_threads(self, threads: usize) -> Self {
+        let further = threads.saturating_sub(PLANNED_THREADS) as u64;
+        Self(self.0.saturating_sub(further * RESERVED_FOR_THREAD))
     }
 
     /// Divides the descriptors. A table can be opened again, so most tables give way to the wanted clients.

@@ -7,6 +7,7 @@ use super::service::PidFile;
 use crate::base::inbox::{Entrance, Inbox, ListenerKind, Message, poll_with_inbox};
 use crate::base::machine::Machine;
 use crate::base::memory;
+use crate::base::threads::io_threads;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::{Instance, boot, conflicts, damage};
 use crate::maintenance::{compaction, save_conflicts, scrub, time_index};
@@ -98,7 +99,8 @@ impl Running {
         // The Sentinel port admits as many clients again.
         let ports = 1 + u32::from(config.sentinel_port != 0);
         let clients_wanted = config.maxclients.saturating_mul(ports);
-        let shares = Descriptors::raise().divide(config.databases, clients_wanted);
+        let descriptors = Descriptors::raise().beside_threads(io_threads(&config));
+        let shares = descriptors.divide(config.databases, clients_wanted);
         let possible = shares.clients.div_ceil(ports);
         if let Some(wanted) = config.fit_clients(possible) {
             tracing::warn!(
@@ -245,14 +247,6 @@ fn open_store(
     )?;
     store.conflicts().end_recovery();
     Ok(store)
-}
-
-/// Returns the number of I/O threads: as configured, or one per two cores, at most four.
-fn io_threads(config: &Config) -> usize {
-    match config.io_threads {
-        0 => std::thread::available_parallelism().map_or(1, |n| n.get().div_ceil(2).min(4)),
-        count => count,
-    }
 }
 
 /// Returns the addresses for clients with and without TLS.

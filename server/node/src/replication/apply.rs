@@ -3,7 +3,7 @@
 use super::handshake::Adoption;
 use super::overruled;
 use super::publish;
-use super::queue::Received;
+use super::queue::Queue;
 use super::seen_messages::Name;
 use super::shared::Shared;
 use super::upstream::Upstream;
@@ -24,9 +24,8 @@ use tandem_link::{
     FullMode, Host, Message, PreviousKinds, ReceiverSession, Refusal, RefuseCode, Verdict, Welcome,
 };
 use tandem_proto::status::LinkKind;
-use tandem_store::{Database, SYSTEM, Store, StoreError};
+use tandem_store::{Crew, Database, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;
-use tokio::sync::mpsc::{Receiver, UnboundedSender};
 
 /// Reason why the thread has ended.
 #[derive(Debug, thiserror::Error)]
@@ -49,6 +48,8 @@ pub(super) struct Applier {
     pub(super) adoption: Adoption,
     /// Whether received records are synced before the next ones are applied.
     pub(super) sync_always: bool,
+    /// The threads for large batches, if there are several.
+    pub(super) crew: Option<Crew>,
     pub(super) has_resynced: AtomicBool,
     /// Signals that the source exchanges its journal of conflicts.
     pub(super) conflicts_offered: Arc<Notify>,
@@ -72,6 +73,13 @@ pub(super) fn withheld_by(welcome: &Welcome) -> BTreeMap<u32, Refusal> {
 impl Host for Applier {
     fn store(&self) -> &Store {
         &self.shared.instance.store
+    }
+
+    fn crew(&self) -> Option<&Crew> {
+        if self.shared.frontend.notifier.needs_previous_kinds() {
+            return None;
+        }
+        self.crew.as_ref()
     }
 
     fn previous_kinds(&self, database: &Database, record: &[u8]) -> PreviousKinds {
@@ -142,8 +150,7 @@ impl Applier {
     pub(super) fn run(
         &self,
         mut session: ReceiverSession,
-        mut queue: Receiver<Received>,
-        outgoing: &UnboundedSender<Vec<u8>>,
+        mut queue: Queue,
     ) -> Result<(), ApplyError> {
         loop {
             self.upstream.lags(session.lag_records());
@@ -153,8 +160,9 @@ impl Applier {
                     None => Ok(()),
                 };
             }
-            if session.has_backlog() && queue.is_empty() && !queue.is_closed() {
-                let flow = self.step(&mut session, outgoing, 0, |session, now, out| {
+            if session.has_backlog() && queue.is_idle() {
+                queue.read_ahead();
+                let flow = self.step(&mut session, &queue, 0, |session, now, out| {
                     session.work_off_backlog(self, now, out)
                 })?;
                 if flow.is_break() {
@@ -162,13 +170,28 @@ impl Applier {
                 }
                 continue;
             }
-            let Some(received) = queue.blocking_recv() else {
+            let Some(received) = queue.take() else {
                 return Ok(());
             };
-            let message = Message::decode(&received.payload)?;
-            if matches!(message, Message::Records { .. }) {
+            let joined;
+            let mut message = Message::decode(&received.payload)?;
+            let mut bytes = received.payload.len();
+            if let Message::Records {
+                database,
+                lsn,
+                packed,
+            } = &mut message
+            {
                 // The `Head` that reports the lag arrives only after these records, so count at least one.
                 self.upstream.lags(session.lag_records().max(1));
+                if !session.is_resyncing()
+                    && let Some((end, all)) = queue.join(*database, packed)
+                {
+                    joined = all;
+                    bytes = joined.len();
+                    *packed = &joined;
+                    *lsn = end;
+                }
             }
             if matches!(message, Message::Pong { .. }) {
                 self.shared.instance.syncer.request();
@@ -196,8 +219,7 @@ impl Applier {
                 self.publish((publisher, number), database, topic, channel, payload);
                 continue;
             }
-            let bytes = received.payload.len();
-            let flow = self.step(&mut session, outgoing, bytes, |session, now, out| {
+            let flow = self.step(&mut session, &queue, bytes, |session, now, out| {
                 session.message(self, message, now, out)
             })?;
             if flow.is_break() {
@@ -210,7 +232,7 @@ impl Applier {
     fn step(
         &self,
         session: &mut ReceiverSession,
-        outgoing: &UnboundedSender<Vec<u8>>,
+        queue: &Queue,
         bytes: usize,
         work: impl FnOnce(&mut ReceiverSession, Now, &mut Vec<u8>) -> Result<(), ReceiveError>,
     ) -> Result<ControlFlow<()>, ApplyError> {
@@ -242,9 +264,7 @@ impl Applier {
         }
         let lacks_more = self.note_refills(&progress.switched)?;
         self.note(progress);
-        if !answer.is_empty() {
-            drop(outgoing.send(answer));
-        }
+        queue.answer(answer);
         taken?;
         for number in changed {
             self.serve_waiting(number)?;
@@ -258,7 +278,7 @@ impl Applier {
             self.sync(number)?;
             let mut answer = Vec::new();
             session.acks().durable(&mut answer);
-            drop(outgoing.send(answer));
+            queue.answer(answer);
         }
         if appended.is_some() {
             self.shared.instance.pressure.wrote(bytes as u64);

@@ -3,6 +3,8 @@
 //! ```text
 //! socket ─ reader ─▶ queue (bounded in bytes) ─▶ applier thread ─▶ acks ─▶ writer ─ socket
 //! ```
+//!
+//! The applier thread of a replica also [runs the reader and the writer](super::shortcut) while it keeps up.
 
 use super::apply::{Applier, ApplyError, withheld_by};
 use super::audit::answer_questions;
@@ -11,14 +13,17 @@ use super::call_transport::{card_only, connect_and_send};
 use super::conflicts;
 use super::handshake::{Adoption, Agreed, hello};
 use super::overruled::{self, Exchange};
-use super::queue::Received;
+use super::queue::{QUEUE_FRAMES, Queue, TransportError};
 use super::refill::Refill;
 use super::shared::{PING_PERIOD, Settings, Shared};
+use super::shared_socket::{SharedSocket, SharedStream};
+use super::shared_task::SharedTask;
+use super::shortcut::{Shortcut, attend};
+use super::transport::Transport;
 use super::upstream::Upstream;
-use super::wire::{WireError, read_frame, write_bytes, write_message};
-use super::wire::{begin_frame, within};
+use super::wire::{WireError, read_frame, within, write_message};
 use crate::base::machine::{now, uptime_ms};
-use crate::base::memory;
+use crate::base::threads::applying_threads;
 use crate::instance::identity::{StoredRole, Target};
 use crate::instance::socket;
 use crate::instance::socket::Socket;
@@ -27,24 +32,20 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::LINK_PORT_OFFSET;
 use tandem_link::handshake::check_welcome;
-use tandem_link::message::{FRAME_BYTES_MAX, Lane, RECEIVING, SYNC_WANTED};
-use tandem_link::quorum::BEACON_PERIOD_MS;
+use tandem_link::message::FRAME_BYTES_MAX;
 use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
 use tandem_link::source::check_not_cloned;
-use tandem_link::{
-    FullMode, Message, ReceiverSession, Refusal, RefuseCode, Throttle, Verdict, Version,
-};
+use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Verdict, Version};
 use tandem_merge::history::Refused;
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_store::StoreError;
-use tokio::io::{AsyncRead, AsyncWrite, BufReader};
-use tokio::sync::{Semaphore, mpsc};
+use tandem_store::{Crew, StoreError};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::{Mutex, mpsc};
 use tokio::time::{sleep, timeout};
+use tokio_util::either::Either;
 
 /// Timeout for connecting.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Capacity of the queue in frames. [`memory::queue_bytes`] is its capacity in bytes.
-const QUEUE_FRAMES: usize = 256;
 
 /// End of a connection.
 #[derive(Debug)]
@@ -72,7 +73,7 @@ pub(crate) enum Failure {
     #[error(transparent)]
     Apply(#[from] ApplyError),
     #[error(transparent)]
-    LinkEnd(#[from] receiver::Ended),
+    Transport(#[from] TransportError),
     #[error("waiting for another source to complete an interrupted full resync")]
     Resyncing,
     #[error("asking for a full resync, because {0}")]
@@ -182,7 +183,15 @@ async fn session(
     if upstream.wanted.kind == LinkKind::Peer {
         conflicts::end_others(shared, &agreed.welcome, &upstream.wanted.target.to_string());
     }
-    pull(shared, upstream, &settings, agreed, socket).await
+    let mut lendable = None;
+    let socket = if upstream.wanted.kind == LinkKind::Replica {
+        let socket = Arc::new(SharedSocket::new(socket).map_err(WireError::from)?);
+        lendable = Some(Arc::clone(&socket));
+        Either::Left(SharedStream(socket))
+    } else {
+        Either::Right(socket)
+    };
+    pull(shared, upstream, &settings, agreed, socket, lendable).await
 }
 
 /// Fails if a stranger has taken the address of the source.
@@ -211,13 +220,15 @@ async fn check_source(shared: &Shared, upstream: &Upstream) -> Result<(), Failur
     Ok(())
 }
 
-/// Receives and applies the source's messages after the handshake, until the connection ends.
-pub(crate) async fn pull(
+/// Receives and applies the source's messages after the handshake, until the connection ends. `lendable` is the
+/// connection below `socket`, if the applying thread may wait for it.
+pub(super) async fn pull(
     shared: &Arc<Shared>,
     upstream: &Arc<Upstream>,
     settings: &Settings,
     agreed: Agreed,
-    socket: impl AsyncRead + AsyncWrite,
+    socket: impl AsyncRead + AsyncWrite + Send + 'static,
+    lendable: Option<Arc<SharedSocket>>,
 ) -> Result<(), Failure> {
     let lost = shared.instance.meta().lost_databases;
     let refused = match agreed.hello.kind {
@@ -231,7 +242,8 @@ pub(crate) async fn pull(
     let exchange = Exchange::of(&agreed);
     let version = agreed.hello.version;
     let (outgoing, to_send) = mpsc::unbounded_channel();
-    let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
+    let (incoming, frames) = mpsc::channel(QUEUE_FRAMES);
+    let (asked, questions) = mpsc::channel(1);
     let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
     if let Err(ReceiveError::Diverged { needs_resync }) = begun {
         if needs_resync {
@@ -242,28 +254,42 @@ pub(crate) async fn pull(
     }
     let (applier, session) = begun.map_err(ApplyError::from)?;
     let acks = Arc::clone(session.acks());
-    let answers = outgoing.clone();
     let offered = Arc::clone(&applier.conflicts_offered);
-    let applying = move || applier.run(session, queue, &answers);
+    let (reading, writing) = tokio::io::split(socket);
+    let writing = Arc::new(Mutex::new(writing));
+    // The senders are cloned, so that no queue ends before the reason for that is known here.
+    let transport = Transport {
+        shared: Arc::clone(shared),
+        upstream: Arc::clone(upstream),
+        settings: settings.clone(),
+        incoming: incoming.clone(),
+        asked: asked.clone(),
+        outgoing: outgoing.clone(),
+        to_send,
+    };
+    let transport = Arc::new(SharedTask::new(
+        transport.run(reading, Arc::clone(&writing)),
+    ));
+    let shortcut = lendable.as_ref().map(|it| Shortcut::new(&transport, it));
+    let shortcut = shortcut.transpose().map_err(WireError::from)?;
+    let queue = Queue::new(frames, outgoing.clone(), shortcut);
+    let applying = move || applier.run(session, queue);
     let mut applying = shared.runtime.spawn_blocking(applying);
-    let (reading, mut writing) = tokio::io::split(socket);
-    let mut reading = BufReader::new(reading);
-    let (asked, questions) = mpsc::channel(1);
     let ended = tokio::select! {
-        ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing, &asked) => ended,
+        ended = attend(transport, lendable.as_deref()) => ended.map_err(Failure::from),
         () = answer_questions(shared, questions, &outgoing) => Ok(()),
         never = Box::pin(overruled::request(shared, exchange, &offered, &outgoing)) => match never {},
-        ended = write(settings, &mut writing, to_send) => ended,
         ended = run_timers(shared, &acks, &outgoing) => ended,
         () = tell_upgrade(shared, version, &outgoing) => Ok(()),
         ended = retry_refused(refused) => ended,
         ended = await_refill(shared, upstream) => ended,
         applied = &mut applying => {
             let message = Message::Bye { reason: "done".to_owned() };
-            drop(write_message(&mut writing, &message, settings.timeout).await);
+            drop(write_message(&mut *writing.lock().await, &message, settings.timeout).await);
             return Ok(applied.map_err(|_| ApplyError::Gone)??);
         }
     };
+    drop(incoming);
     // Applies all received frames before the next attempt. An error of the session takes
     // precedence.
     applying.await.map_err(|_| ApplyError::Gone)??;
@@ -282,11 +308,17 @@ fn begin(
         welcome,
         adoption,
     } = agreed;
+    let threads = match hello.kind {
+        LinkKind::Replica => applying_threads(&shared.instance.config.read()),
+        // The stripes of a run are locked together, which would delay the writes of a master's own clients.
+        LinkKind::Peer | LinkKind::Handover => 1,
+    };
     let applier = Applier {
         shared: Arc::clone(shared),
         upstream: Arc::clone(upstream),
         adoption,
         sync_always: settings.sync_always,
+        crew: (threads > 1).then(|| Crew::new(threads)),
         has_resynced: false.into(),
         conflicts_offered: Arc::default(),
         withheld: withheld_by(&welcome),
@@ -434,113 +466,6 @@ async fn exchange_hello(
         welcome,
         adoption,
     })
-}
-
-async fn read(
-    shared: &Shared,
-    upstream: &Upstream,
-    settings: &Settings,
-    socket: &mut (impl AsyncRead + Unpin),
-    queue: mpsc::Sender<Received>,
-    outgoing: &mpsc::UnboundedSender<Vec<u8>>,
-    asked: &mpsc::Sender<(u32, Vec<u8>)>,
-) -> Result<(), Failure> {
-    let total = memory::total_bytes(shared.instance.config.read().maxmemory);
-    let room_kib = memory::queue_bytes(total) >> 10;
-    let room = Arc::new(Semaphore::new(room_kib));
-    let mut throttle = Throttle::default();
-    let note_bytes = || {
-        upstream.record_message();
-        if upstream.wanted.kind == LinkKind::Replica {
-            shared.endpoint.hearing.note_bytes(uptime_ms());
-        }
-    };
-    loop {
-        let mut payload = Vec::new();
-        let begun = within(
-            settings.timeout,
-            begin_frame(socket, &mut payload, FRAME_BYTES_MAX, 0),
-        )
-        .await??;
-        // Nothing else can arrive during a long frame, so its progress stands in for heartbeats and votes.
-        let mut told_ms = uptime_ms();
-        let tell = || {
-            if uptime_ms() >= told_ms + BEACON_PERIOD_MS {
-                told_ms = uptime_ms();
-                note_bytes();
-                let mut bytes = Vec::new();
-                Message::Pong {
-                    asked_ms: RECEIVING,
-                    clock_ms: now().wall_ms,
-                }
-                .encode(&mut bytes);
-                drop(outgoing.send(bytes));
-            }
-        };
-        begun
-            .finish(socket, &mut payload, settings.timeout, tell)
-            .await?;
-        shared.check_not_cut()?;
-        note_bytes();
-        match Lane::of(&payload) {
-            Lane::Control => {
-                let message = Message::decode(&payload).map_err(WireError::from)?;
-                shared.upgrade.hear(&message, uptime_ms());
-                if let Message::AuditQuestion { database, question } = message {
-                    let sent = asked.try_send((database, question.to_vec()));
-                    sent.map_err(|_| WireError::Unexpected("a question before the last answer"))?;
-                    continue;
-                }
-                // A request to sync has to wait for the records before it.
-                if !matches!(
-                    message,
-                    Message::Pong {
-                        asked_ms: SYNC_WANTED,
-                        ..
-                    }
-                ) {
-                    let mut answer = Vec::new();
-                    receiver::control(&shared.endpoint, message, now(), &mut answer)?;
-                    if !answer.is_empty() {
-                        drop(outgoing.send(answer));
-                    }
-                    continue;
-                }
-            }
-            Lane::State => {
-                let rate = shared.settings().throttle;
-                let wait = throttle.take(payload.len() as u64, rate, uptime_ms());
-                if wait > 0 {
-                    sleep(Duration::from_millis(wait)).await;
-                }
-            }
-            Lane::Log => {}
-        }
-        let kib = payload.len().div_ceil(1 << 10).clamp(1, room_kib) as u32;
-        let Ok(permit) = Arc::clone(&room).acquire_many_owned(kib).await else {
-            return Ok(());
-        };
-        if queue.send(Received::new(payload, permit)).await.is_err() {
-            // The applying thread has ended and returns the reason.
-            return Ok(());
-        }
-    }
-}
-
-async fn write(
-    settings: &Settings,
-    socket: &mut (impl AsyncWrite + Unpin),
-    mut to_send: mpsc::UnboundedReceiver<Vec<u8>>,
-) -> Result<(), Failure> {
-    loop {
-        let Some(mut bytes) = to_send.recv().await else {
-            return Ok(());
-        };
-        while let Ok(more) = to_send.try_recv() {
-            bytes.extend_from_slice(&more);
-        }
-        write_bytes(socket, &bytes, settings.timeout).await?;
-    }
 }
 
 /// Counts a source of an earlier release as a sign of an upgrade, and tells the source about one.

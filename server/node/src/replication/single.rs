@@ -163,7 +163,7 @@ pub(crate) async fn receive(
     };
     let upstream = Upstream::new(wanted, None);
     attached(&upstream);
-    let ended = pull(shared, &upstream, &settings, agreed, pipe).await;
+    let ended = pull(shared, &upstream, &settings, agreed, pipe, None).await;
     *requested = *upstream.requested_resync.lock();
     Ok(ended?)
 }

@@ -1,6 +1,8 @@
 //! Commands that need replicas, and commands that replicas reject.
 
-use super::support::{Site, bulk, primary_with_replica, until, wait_for_link};
+use super::gate::Gate;
+use super::support::{Site, bulk, converged, primary_with_replica, until};
+use super::support::{wait_for_link, wait_for_replica};
 use tandem_proto::value::Value;
 
 #[test]
@@ -158,4 +160,67 @@ fn a_primary_and_its_promoted_replica_generate_different_stream_ids() {
         "{ids:?}"
     );
     assert_ne!(ids[0], ids[1]);
+}
+
+/// Starts a primary, and a replica that is stuck in a write of its log.
+fn with_hung_replica(words: &[&str]) -> (Site, Site, Gate) {
+    let gate = Gate::default();
+    let primary = Site::start(&[]);
+    let replica = Site::start_on(words, gate.machine());
+    replica.follow(&primary);
+    wait_for_replica(&primary, &replica);
+    let mut client = primary.client();
+    client.expect(&[("SET k 1", "OK"), ("WAIT 1 60000", "1")]);
+    gate.hold_writes("db0/log");
+    client.ok(&["SET", "k", "2"]);
+    until("the replica writes its log", || gate.is_reached());
+    (primary, replica, gate)
+}
+
+#[test]
+fn a_replica_whose_disk_hangs_hears_its_primary_and_acknowledges_nothing() {
+    let (primary, replica, gate) = with_hung_replica(&[]);
+    let mut client = primary.client();
+    let silence_ms = || replica.status().links[0].last_contact_ms;
+    for _ in 0..3 {
+        let mut last_ms = silence_ms();
+        client.expect(&[("SET k 3", "OK"), ("WAIT 1 1", "0")]);
+        until("the replica has heard its primary again", || {
+            let now_ms = silence_ms();
+            now_ms < std::mem::replace(&mut last_ms, now_ms)
+        });
+    }
+    gate.open(None);
+    client.expect(&[("WAIT 1 60000", "1")]);
+}
+
+#[test]
+fn a_replica_works_off_a_backlog_with_its_events_in_order() {
+    const BATCHES: usize = 40;
+    const WRITES: usize = 100;
+    // The second setting needs the state before each record.
+    for (classes, event, keys) in [("E$", "set", 1_000), ("En", "new", BATCHES * WRITES)] {
+        let words = ["--io-threads", "4", "--notify-keyspace-events", classes];
+        let (primary, replica, gate) = with_hung_replica(&words);
+        let channel = format!("__keyevent@0__:{event}");
+        let mut subscriber = replica.client();
+        subscriber.call(&["SUBSCRIBE", &channel]);
+        let mut client = primary.client();
+        let key = |number: usize| format!("key-{}", number % keys);
+        for batch in 0..BATCHES {
+            for number in batch * WRITES..(batch + 1) * WRITES {
+                client.ask(&["SET", &key(number), &format!("{number:100}")]);
+            }
+            for _ in 0..WRITES {
+                assert_eq!(client.next_line(), "OK");
+            }
+        }
+        gate.open(None);
+        for number in 0..BATCHES * WRITES {
+            let expected = format!("[message {channel} {}]", key(number));
+            assert_eq!(subscriber.next_line(), expected);
+        }
+        client.expect(&[("WAIT 1 60000", "1")]);
+        converged(&primary, &replica);
+    }
 }
