@@ -19,6 +19,7 @@ pub mod documents;
 pub mod figures;
 pub mod host;
 pub mod instructions;
+pub mod keeping_up;
 pub mod lag;
 pub mod latency;
 pub mod load;

@@ -8,8 +8,8 @@ use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
 use tandem_bench::{
     Comparison, Section, Settings, applications, collections, commands, disk, distance, host,
-    instructions, lag, latency, memory, modules, overwrite, queue, quorum, rejoin, restart, resync,
-    throughput,
+    instructions, keeping_up, lag, latency, memory, modules, overwrite, queue, quorum, rejoin,
+    restart, resync, throughput,
 };
 use tandem_e2e::process::clean_up_on_exit;
 
@@ -50,6 +50,11 @@ fn main() -> Result<()> {
         Some(Comparison::Quorum) => {
             table.begin("baseline", "quorum");
             return quorum::run(&settings, &mut table);
+        }
+        Some(Comparison::KeepingUp) => {
+            table.begin("primary accepts", "replica applies");
+            keeping_up::run(&settings, &mut table);
+            return Ok(());
         }
         Some(Comparison::Disk(disk)) => {
             table.begin("Kvrocks", "Tandem");

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use rustix::process::Signal;
 use tandem_proto::Value;
 
 use super::cgroup::Cgroup;
@@ -183,6 +184,11 @@ impl Server {
     /// Kills the server with SIGKILL.
     pub fn kill(&mut self) {
         self.process.kill();
+    }
+
+    /// Sends a signal to the server.
+    pub fn signal(&self, signal: Signal) -> Result<()> {
+        self.process.signal(signal)
     }
 
     /// Starts a killed server on the same data, without waiting for it.

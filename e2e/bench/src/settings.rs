@@ -35,6 +35,8 @@ pub enum Section {
 pub enum Comparison {
     /// Three instances in quorum mode: writes beside those of --redis with and without WAIT, and reads beside Async mode
     Quorum,
+    /// The rate at which a replica applies writes, beside the rate at which its primary accepts them
+    KeepingUp,
     /// Data many times larger than memory, beside Kvrocks; needs root. --rows selects among restart, replica and hash
     Disk(DiskSettings),
     /// A load in random order and 1.5 overwrites per key, beside Kvrocks; needs root
