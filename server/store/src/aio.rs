@@ -284,3 +284,46 @@ fn count_by_mincore(file: &File, bytes: &Range<u64>) -> io::Result<u64> {
     }
     Ok(states.iter().map(|state| u64::from(state & 1)).sum())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::os::unix::fs::FileExt;
+
+    #[test]
+    fn both_queries_count_the_pages_that_were_written_and_not_the_hole() {
+        let beside_program = std::env::current_exe().unwrap();
+        let file = tempfile::tempfile_in(beside_program.parent().unwrap()).unwrap();
+        file.write_all_at(b"first", 0).unwrap();
+        file.write_all_at(b"last", 64 << 20).unwrap();
+        let page_bytes = rustix::param::page_size() as u64;
+        for (start, count) in [(0, 1), (32 << 20, 0), (64 << 20, 1)] {
+            let page = start..start + page_bytes;
+            assert_eq!(count_by_mincore(&file, &page).unwrap(), count);
+            let is_cached = is_in_page_cache(&file, start + 1..start + 3).unwrap();
+            assert_eq!(is_cached, count == 1);
+        }
+    }
+
+    #[test]
+    fn a_refused_read_does_not_affect_the_others_of_its_call() {
+        let program = Arc::new(File::open(std::env::current_exe().unwrap()).unwrap());
+        let path = tempfile::NamedTempFile::new().unwrap();
+        let write_only = Arc::new(File::create(path.path()).unwrap());
+        program.read_exact_at(&mut [0; 4], 0).unwrap();
+        let read = |file: &Arc<File>| Read {
+            file: Arc::clone(file),
+            offset: 1,
+            length: 3,
+        };
+        let mut ring = Ring::new().unwrap();
+        let files = [&write_only, &program, &write_only, &program];
+        let refused = ring.submit(files.into_iter().map(read).zip(0..).collect());
+        assert_eq!(refused.iter().map(|it| it.0).collect::<Vec<_>>(), [0, 2]);
+        // A read without `O_DIRECT` has ended when it is submitted.
+        let mut ended = Vec::new();
+        ring.collect(|tag, bytes| ended.push((tag, bytes.unwrap().to_vec())));
+        assert_eq!(ended, [(1, b"ELF".to_vec()), (3, b"ELF".to_vec())]);
+        assert_eq!(ring.flight_count(), 0);
+    }
+}

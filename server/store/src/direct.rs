@@ -249,3 +249,6 @@ pub(crate) fn start_on_threads<W: Send + Sync + 'static>(
     tree.readers()
         .start(lookups.into_iter().map(task).collect());
 }
+
+#[cfg(test)]
+mod tests;

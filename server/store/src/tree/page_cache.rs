@@ -84,3 +84,43 @@ impl PageCache {
         self.hits.store(hits, Relaxed);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ROOM_BYTES: u64 = 128 << 20;
+    const TABLE_BYTES: u64 = 16 * ROOM_BYTES;
+
+    fn read_among(cache: &PageCache, bytes: u64) {
+        let mut random = fastrand::Rng::with_seed(1);
+        for _ in 0..100_000 {
+            let block = random.u64(..bytes / (4 << 10));
+            cache.note(fastrand::Rng::with_seed(block).u64(..));
+        }
+    }
+
+    #[test]
+    fn the_page_cache_is_bypassed_only_while_it_would_seldom_hit() {
+        let cache = PageCache::new();
+        cache.set_bypass(Bypass::Beyond(ROOM_BYTES));
+        assert!(!cache.is_bypassed(2 * ROOM_BYTES));
+        for (used_bytes, is_bypassed) in [
+            (TABLE_BYTES, true),
+            (ROOM_BYTES, false),
+            (TABLE_BYTES, true),
+        ] {
+            read_among(&cache, used_bytes);
+            assert_eq!(cache.is_bypassed(TABLE_BYTES), is_bypassed);
+        }
+    }
+
+    #[test]
+    fn a_fixed_choice_ignores_the_hit_rate() {
+        let cache = PageCache::new();
+        assert!(!cache.is_bypassed(TABLE_BYTES));
+        cache.set_bypass(Bypass::Always);
+        read_among(&cache, 1 << 20);
+        assert!(cache.is_bypassed(1));
+    }
+}
