@@ -80,18 +80,18 @@ fn a_sweep_that_ignores_unclosed_origins_brings_keys_back_and_loses_extensions()
     let _without = without(Rule::Unclosed);
     // Only a write that does not repeat the deadline, as in release 0.1.0, can bring a key back.
     let _without_repeats = without(Rule::RepeatedDeadline);
-    assert_found(Sabotage::None, "expired key returns", 418);
+    assert_found(Sabotage::None, "expired key returns", 205);
     assert_found(Sabotage::None, "extended TTL lost", 401);
 }
 
 #[test]
 fn each_fault_of_the_shell_is_found() {
     for (sabotage, known) in [
-        (Sabotage::AnswerBeforeWritten, 2168),
-        (Sabotage::AnswerBeforeDurable, 26),
+        (Sabotage::AnswerBeforeWritten, 37),
+        (Sabotage::AnswerBeforeDurable, 94),
         (Sabotage::SyncThatLies, 2),
-        (Sabotage::SameOrigin, 10),
-        (Sabotage::ViewOutlivesRun, 1180),
+        (Sabotage::SameOrigin, 37),
+        (Sabotage::ViewOutlivesRun, 324),
         (Sabotage::BlindView, 13),
         (Sabotage::AlwaysPartial, 2),
         (Sabotage::LostRecords, 2),
@@ -104,8 +104,8 @@ fn each_fault_of_the_shell_is_found() {
 fn each_of_these_rules_is_needed() {
     for (rule, known) in [
         (Rule::Idempotence, 10),
-        (Rule::Contexts, 181),
-        (Rule::Watermarks, 62),
+        (Rule::Contexts, 594),
+        (Rule::Watermarks, 30),
     ] {
         println!("without {rule:?}");
         let _without = without(rule);
@@ -135,7 +135,7 @@ fn assert_needed(rule: tandem_link::Rule, class: &str, known: u64) {
 
 #[test]
 fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
-    assert_needed(tandem_link::Rule::Commit, "shown record lost", 5439);
+    assert_needed(tandem_link::Rule::Commit, "shown record lost", 1195);
 }
 
 #[test]
@@ -165,11 +165,11 @@ fn each_rule_of_a_move_is_needed() {
     use tandem_link::Rule::{Agree, Closed, Complete, FirstMap, Intent, Leave};
     let seeds: Vec<u64> = (FIRST_SHARDED..).take(SHARDED_SEEDS).collect();
     for (rule, class, known) in [
-        (Leave, "shown record lost", 32),
+        (Leave, "shown record lost", 1),
         (Agree, "two shards", 2),
         (Closed, "two shards", 2),
         (Complete, "shown record lost", 672),
-        (FirstMap, "no convergence", 417),
+        (FirstMap, "no convergence", 1),
         (Intent, "two shards", 239),
     ] {
         assert_fails(
@@ -201,7 +201,7 @@ fn each_rule_of_elections_is_needed() {
         (Settle, "change without notices", LOST, 0),
         (Inherit, "change without records", LOST, 0),
         (Transition, "end of elections in a partition", LOST, 0),
-        (Restamp, "two leaders change the voters", LOST, 2),
+        (Restamp, "two leaders change the voters", LOST, 5),
     ] {
         let seeds: Vec<u64> = (first_seed(scenario)..).take(SCRIPTED_SEEDS).collect();
         assert_fails(Sabotage::Without(rule), &seeds, seeds[known], |found| {
