@@ -24,6 +24,8 @@ const LAST: u16 = 29_000;
 const LOCAL_PORTS: u16 = 200;
 /// Number of ports in a block.
 const BLOCK_PORTS: u16 = 50;
+/// Number of places that a search tries. About one in five has enough client ports for `tandem local`.
+const ATTEMPTS: usize = 10_000;
 
 struct Taken {
     /// Where the next search starts, so that a program does not reuse its ports immediately.
@@ -41,6 +43,15 @@ impl Taken {
             owners: BTreeMap::new(),
             blocks: BTreeMap::new(),
         }
+    }
+
+    /// Whether a port can be handed out. Its block may stay reserved until the next release.
+    fn is_usable(&mut self, port: u16) -> bool {
+        let all = [port, port + LINK_OFFSET, port + DUPLICATION_PORT_OFFSET];
+        is_for_clients(port)
+            && !self.owners.contains_key(&port)
+            && self.reserve_block(port)
+            && all.into_iter().all(is_free)
     }
 
     /// Reserves the block of a port. Returns false if another program has it.
@@ -86,43 +97,28 @@ fn find(count: u16) -> Result<u16> {
 }
 
 fn find_in(taken: &mut Taken, count: u16) -> Result<u16> {
+    // After a failure, the search jumps to a random port. Two programs that each went on to the next block could keep
+    // taking it from each other, and neither would find several in a row.
+    let drawn = std::iter::repeat_with(|| fastrand::u16(FIRST..LAST - count));
+    for first in taken.next.into_iter().chain(drawn).take(ATTEMPTS) {
+        taken.release_unused();
+        let ports = first..first + count;
+        if !ports.clone().all(|port| taken.is_usable(port)) {
+            continue;
+        }
+        let owner = THREAD.with(Arc::downgrade);
+        taken.next = Some(ports.end);
+        taken.owners.extend(ports.map(|port| (port, owner.clone())));
+        return Ok(first);
+    }
     taken.release_unused();
-    // A client port must not be, or have as its link port, the link port or duplication port of another server, which
-    // may not be listening at the moment.
-    let is_for_clients = |port: u16| (port - FIRST) % (2 * LINK_OFFSET) < LINK_OFFSET / 2;
-    // Concurrent programs start at different ports. From any other port, the search would reach the same few.
-    let mut drawn = std::iter::repeat_with(|| fastrand::u16(FIRST..LAST));
-    let start = taken
-        .next
-        .or_else(|| drawn.find(|it| is_for_clients(*it)))
-        .unwrap_or(FIRST);
-    let mut is_usable = |port: u16| {
-        let all = [port, port + LINK_OFFSET, port + DUPLICATION_PORT_OFFSET];
-        is_for_clients(port)
-            && !taken.owners.contains_key(&port)
-            && taken.reserve_block(port)
-            && all.into_iter().all(is_free)
-    };
-    let mut run = 0;
-    let last = (start..LAST).chain(FIRST..LAST).find(|port| {
-        run = if *port > FIRST && is_usable(*port) {
-            run + 1
-        } else {
-            0
-        };
-        run == count
-    });
-    let Some(last) = last else {
-        bail!("no {count} free ports between {FIRST} and {LAST} on loopback");
-    };
-    let first = last + 1 - count;
-    let owner = THREAD.with(Arc::downgrade);
-    taken
-        .owners
-        .extend((first..=last).map(|port| (port, owner.clone())));
-    taken.next = Some(last + 1);
-    taken.release_unused();
-    Ok(first)
+    bail!("no {count} free ports between {FIRST} and {LAST} on loopback");
+}
+
+/// A client port must not be, or have as its link port, the link port or duplication port of another server, which may
+/// not be listening at the moment.
+fn is_for_clients(port: u16) -> bool {
+    port < LAST && (port - FIRST) % (2 * LINK_OFFSET) < LINK_OFFSET / 2
 }
 
 /// Binds without listening. A process that another thread is starting holds a copy of the socket for a moment, and a
@@ -161,6 +157,22 @@ mod tests {
         program.next = Some(own);
         let other = find_in(&mut program, LOCAL_PORTS).unwrap();
         assert!(own.abs_diff(other) >= LOCAL_PORTS, "{own} and {other}");
+    }
+
+    #[test]
+    fn programs_that_search_from_the_same_port_all_find_some() {
+        let search = || {
+            for _ in 0..50 {
+                let mut program = Taken::new();
+                program.next = Some(FIRST);
+                find_in(&mut program, LOCAL_PORTS).unwrap();
+            }
+        };
+        std::thread::scope(|scope| {
+            for _ in 0..3 {
+                scope.spawn(search);
+            }
+        });
     }
 
     #[test]
