@@ -1,39 +1,64 @@
-//! Reads and writes a TLS session on a non-blocking socket. It behaves like the socket itself: a short read means that
-//! there is no more input, and written bytes are sent by the next flush at the latest.
+//! Reads and writes a TLS session on a non-blocking socket.
 
-use rustls::ServerConnection;
+use rustls::{ConnectionCommon, ServerConnection};
 use std::io::{self, Read, Write};
 
-/// A session with its socket, for the duration of a call.
+/// A session with its socket, for the duration of a call. It behaves like the socket itself: a short read means that
+/// there is no more input, and written bytes are sent by the next flush at the latest.
 pub(crate) struct TlsIo<'s, S> {
     pub(crate) session: &'s mut ServerConnection,
     pub(crate) socket: S,
 }
 
-fn would_block<T>(result: &io::Result<T>) -> bool {
+/// Whether an operation has failed only because the socket is not ready.
+pub(crate) fn would_block<T>(result: &io::Result<T>) -> bool {
     matches!(result, Err(error) if error.kind() == io::ErrorKind::WouldBlock)
+}
+
+/// Reads decrypted bytes, and uses the socket only while the session has none. The end of the connection is an
+/// `UnexpectedEof` error unless the peer has closed the session.
+pub(crate) fn read_some<Side>(
+    session: &mut ConnectionCommon<Side>,
+    socket: &mut dyn Read,
+    space: &mut [u8],
+) -> io::Result<usize> {
+    loop {
+        let read = session.reader().read(space);
+        if !would_block(&read) {
+            return read;
+        }
+        // The reader reports the end of the connection.
+        session.read_tls(socket)?;
+        let processed = session.process_new_packets();
+        processed.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
+    }
+}
+
+/// Sends all records that wait in the session.
+pub(crate) fn send_records<Side>(
+    session: &mut ConnectionCommon<Side>,
+    socket: &mut dyn Write,
+) -> io::Result<()> {
+    while session.wants_write() {
+        if session.write_tls(socket)? == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+    }
+    Ok(())
 }
 
 impl<S: Read + Write> Read for TlsIo<'_, S> {
     fn read(&mut self, space: &mut [u8]) -> io::Result<usize> {
         let mut filled = 0;
         while filled < space.len() {
-            match self.session.reader().read(&mut space[filled..]) {
+            match read_some(self.session, &mut self.socket, &mut space[filled..]) {
                 Ok(0) => break,
                 Ok(count) => filled += count,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                    let received = self.session.read_tls(&mut self.socket);
-                    if would_block(&received) && filled > 0 {
-                        break;
-                    }
-                    if received? == 0 {
-                        break;
-                    }
-                    if let Err(error) = self.session.process_new_packets() {
-                        // Sends the TLS alert with the reason.
-                        drop(self.flush());
-                        return Err(io::Error::new(io::ErrorKind::InvalidData, error));
-                    }
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock && filled > 0 => break,
+                Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                    // Sends the TLS alert with the reason.
+                    drop(self.flush());
+                    return Err(error);
                 }
                 // Many clients close the connection without closing the TLS session.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
@@ -59,9 +84,6 @@ impl<S: Write> Write for TlsIo<'_, S> {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        while self.session.wants_write() {
-            self.session.write_tls(&mut self.socket)?;
-        }
-        Ok(())
+        send_records(self.session, &mut self.socket)
     }
 }

@@ -3,6 +3,7 @@
 //! The runtime wakes up for every packet on a socket that it watches, even if no task reads it. A lent socket is
 //! therefore not registered with it, unless a write has to wait.
 
+use crate::base::tls_session::{read_some, send_records, would_block};
 use crate::instance::socket::Socket;
 use rustls::Connection;
 use std::io::{self, ErrorKind, Read, Write};
@@ -54,10 +55,6 @@ impl Read for Tcp {
         };
         read
     }
-}
-
-fn would_block<T>(result: &io::Result<T>) -> bool {
-    matches!(result, Err(error) if error.kind() == ErrorKind::WouldBlock)
 }
 
 impl SharedSocket {
@@ -120,18 +117,10 @@ impl SharedSocket {
 
 impl State {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let Some(tls) = &mut self.tls else {
-            return self.tcp.read(buffer);
-        };
-        loop {
-            let read = tls.reader().read(buffer);
-            if !would_block(&read) {
-                return read;
-            }
-            // The reader reports the end of the connection.
-            tls.read_tls(&mut self.tcp)?;
-            let processed = tls.process_new_packets();
-            processed.map_err(|error| io::Error::new(ErrorKind::InvalidData, error))?;
+        match &mut self.tls {
+            Some(Connection::Client(client)) => read_some(client, &mut self.tcp, buffer),
+            Some(Connection::Server(server)) => read_some(server, &mut self.tcp, buffer),
+            None => self.tcp.read(buffer),
         }
     }
 
@@ -144,12 +133,12 @@ impl State {
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        while let Some(tls) = self.tls.as_mut().filter(|tls| tls.wants_write()) {
-            if tls.write_tls(&mut &*self.tcp.stream)? == 0 {
-                return Err(ErrorKind::WriteZero.into());
-            }
+        let mut stream = &*self.tcp.stream;
+        match &mut self.tls {
+            Some(Connection::Client(client)) => send_records(client, &mut stream),
+            Some(Connection::Server(server)) => send_records(server, &mut stream),
+            None => Ok(()),
         }
-        Ok(())
     }
 
     /// Waits in the runtime until the socket has become ready, and consumes that report.
