@@ -13,6 +13,7 @@ mod admit;
 mod batch;
 mod connection;
 pub(crate) mod forward;
+mod input;
 mod loading;
 mod socket;
 mod stall;

@@ -1,5 +1,6 @@
 //! A client connection: socket, buffers and state.
 
+use super::input::Input;
 use super::socket::ClientSocket;
 use super::withheld::{NewReplies, Withheld};
 use crate::commands::{Successor, Wait};
@@ -42,46 +43,6 @@ pub(crate) enum Hold {
     Loading,
     /// The next command is a write that waits for its share of the write rate.
     Throttled,
-}
-
-/// Input buffer, with `consumed` ≤ `filled` ≤ length. Each worker has a buffer that its connections
-/// share, which stays in the processor's cache. A connection has its own buffer only while it holds
-/// an incomplete request or commands that cannot run yet.
-#[derive(Debug, Default)]
-pub(crate) struct Input {
-    bytes: Vec<u8>,
-    consumed: usize,
-    filled: usize,
-}
-
-impl Input {
-    /// Copies remaining bytes into a buffer of their exact size.
-    fn keep(rest: &[u8]) -> Self {
-        Self {
-            bytes: rest.to_vec(),
-            consumed: 0,
-            filled: rest.len(),
-        }
-    }
-
-    fn pending(&self) -> &[u8] {
-        &self.bytes[self.consumed..self.filled]
-    }
-
-    /// Returns space for `count` bytes after the pending ones.
-    fn room(&mut self, count: usize) -> &mut [u8] {
-        if self.consumed > 0 {
-            self.bytes.copy_within(self.consumed..self.filled, 0);
-            self.filled -= self.consumed;
-            self.consumed = 0;
-        }
-        let end = self.filled + count;
-        if self.bytes.len() < end {
-            self.bytes.reserve_exact(end - self.bytes.len());
-            self.bytes.resize(end, 0);
-        }
-        &mut self.bytes[self.filled..end]
-    }
 }
 
 /// A client connection, owned by one worker.
@@ -169,6 +130,12 @@ impl Connection {
     /// Whether the connection waits for a reply, for the log or for a majority.
     pub(crate) fn is_held(&self) -> bool {
         self.hold != Hold::Open || self.is_withheld || self.withheld.start().is_some()
+    }
+
+    /// Whether a long command runs on a copy of its keys, and has yet to be committed here.
+    #[inline]
+    pub(crate) fn is_detached(&self) -> bool {
+        self.hold == Hold::AwaitingReply && self.session.awaited.detached.is_some()
     }
 
     /// Whether the client has closed its end while one of its writes awaits a verdict. The connection must stay open
@@ -262,7 +229,7 @@ impl Connection {
         self.is_held()
             && self.closed_at.is_some_and(|at| at.elapsed() >= after)
             && !matches!(self.hold, Hold::Loading | Hold::Throttled)
-            && (self.hold != Hold::AwaitingReply || self.session.awaited.detached.is_none())
+            && !self.is_detached()
             && !self.awaits_verdict(server)
     }
 
@@ -390,7 +357,7 @@ impl Connection {
             .as_ref()
             .map_or(self.output.len(), |_| 0);
         let subscribed = self.session.subscriptions.as_ref();
-        self.input.bytes.len() + queued + output + subscribed.map_or(0, |it| it.bytes())
+        self.input.size() + queued + output + subscribed.map_or(0, |it| it.bytes())
     }
 
     /// Discards all unsent replies.
@@ -443,7 +410,7 @@ impl Connection {
             std::mem::swap(&mut self.input, shared);
             if held > 0 {
                 self.input.room(held).copy_from_slice(shared.pending());
-                self.input.filled = held;
+                self.input.fill(held);
             }
             *shared = Input::default();
             self.is_lent = true;
@@ -457,7 +424,7 @@ impl Connection {
             std::mem::swap(&mut self.input, shared);
             self.is_lent = false;
             self.input = Input::keep(shared.pending());
-            (shared.consumed, shared.filled) = (0, 0);
+            shared.clear();
         } else if self.input.pending().len() <= MOVED_BYTES_MAX {
             self.input = Input::keep(self.input.pending());
         }
@@ -471,7 +438,7 @@ impl Connection {
             Some(_) => held.next_power_of_two() - held,
             None => self.wanted.saturating_sub(held),
         };
-        let free = self.input.bytes.len() - held;
+        let free = self.input.size() - held;
         let room_max = if free >= READ_BYTES { free } else { held };
         let room = missing.clamp(READ_BYTES, room_max.max(READ_BYTES));
         let space = self.input.room(room);
@@ -483,7 +450,7 @@ impl Connection {
         };
         match result {
             Ok(count) => {
-                self.input.filled += count;
+                self.input.fill(count);
                 self.traffic.0 += count as u64;
                 let live = &self.session.live;
                 live.input_bytes.fetch_add(count as u64, Relaxed);
@@ -503,16 +470,15 @@ impl Connection {
     /// Whether the parser has enough input to continue.
     #[inline]
     pub(crate) fn worth_parsing(&self) -> bool {
-        let held = self.input.filled - self.input.consumed;
+        let held = self.input.pending().len();
         held > 0 && held >= self.wanted
     }
 
     /// Removes a processed request of this size.
     #[inline]
     pub(crate) fn consume(&mut self, count: usize) {
-        self.input.consumed += count;
+        self.input.consume(count);
         self.loaded = self.loaded.saturating_sub(1);
-        debug_assert!(self.input.consumed <= self.input.filled);
         self.wanted = 0;
     }
 

@@ -7,7 +7,8 @@ mod throttled;
 mod waiting;
 
 use super::batch::Batch;
-use super::connection::{CLOSED_TIMEOUT, Connection, Hold, Input, park};
+use super::connection::{CLOSED_TIMEOUT, Connection, Hold, park};
+use super::input::Input;
 use super::stall::StallWatch;
 use super::withheld::{Barriers, UNSAVED};
 use crate::base::inbox::{INBOX, Inbox, Ticket};
@@ -451,9 +452,7 @@ impl Worker {
                 connection.closing = true;
             }
         }
-        let is_detached =
-            connection.hold == Hold::AwaitingReply && connection.session.awaited.detached.is_some();
-        let is_delayed = is_detached || connection.hold == Hold::Throttled;
+        let is_delayed = connection.is_detached() || connection.hold == Hold::Throttled;
         let keeps_replies =
             connection.hold == Hold::Loading || (is_delayed && connection.has_closed());
         if keeps_replies && !connection.closing {
