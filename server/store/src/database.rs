@@ -45,7 +45,7 @@ pub use apply::{Applied, OriginMap};
 pub(crate) use apply::{is_at_writer_state, lock_effects};
 pub use batch::Batch;
 pub use begin::Repair;
-pub use detached::{DetachedKey, KeyVersion};
+pub use detached::{DetachedKeys, KeyVersion};
 pub use due_on_disk::Garbage;
 pub use forget::{Dropped, Ended, Found};
 pub use key::{Access, KeyView, LockedKey};

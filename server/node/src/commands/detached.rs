@@ -1,11 +1,11 @@
-//! Runs a long command on a document or filter on another thread, and without a lock.
+//! Runs a long command on documents or a filter on another thread, and without a lock.
 //!
 //! ```text
 //! I/O thread     admit ─▶ begin                            admit again ─▶ lock, compare, commit ─▶ reply
-//! other thread              └─▶ copy the key ─▶ execute ───────┘
+//! other thread              └─▶ copy the keys ─▶ execute ──────┘
 //! ```
 //!
-//! If the key has changed meanwhile, a write begins again. Its last attempt runs under the lock, like any command.
+//! If a key has changed meanwhile, a write begins again. Its last attempt runs under the lock, like any command.
 
 use super::context::Context;
 use super::data;
@@ -17,18 +17,23 @@ use crate::notify::keyspace_events::Ran;
 use crate::state::detached::{Circumstances, Detached, Outcome};
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
+use std::iter::StepBy;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
 use tandem_execute::{Env, Style, execute, visits_much_json};
-use tandem_merge::{EffectWriter, Kind};
+use tandem_merge::{EffectWriter, Kind, Stamp};
 use tandem_proto::{CommandId, CommandSpec, Group, Protocol, Reply};
+use tandem_store::database::DetachedKeys;
 use tandem_store::hash::hash_key;
-use tandem_store::{Access, StoreError};
+use tandem_store::{Access, Database, Locked, StoreError};
 use tokio::sync::oneshot;
 
 /// Size of an argument or a document from which a command takes milliseconds.
 const LONG_BYTES_MIN: usize = 256 << 10;
 const ATTEMPTS_MAX: u8 = 3;
+/// Most keys of a command that runs on a copy. Small documents share no memory with their copies.
+const KEYS_MAX: usize = 64;
 /// First byte of the dump of a document or filter.
 const MODULE_DUMP: u8 = 7;
 
@@ -40,8 +45,8 @@ pub(super) fn may_be_long(step: Step<'_>) -> bool {
         CommandId::BfLoadChunk => has_long_argument(args),
         CommandId::Restore | CommandId::RestoreAsking => args[3].first() == Some(&MODULE_DUMP),
         CommandId::Dump => true,
-        CommandId::JsonMSet => args.len() == 4,
-        CommandId::JsonMGet => args.len() == 3,
+        CommandId::JsonMSet => args.len() % 3 == 1 && args.len() / 3 <= KEYS_MAX,
+        CommandId::JsonMGet => args.len() - 2 <= KEYS_MAX,
         CommandId::JsonDebug => args.len() > 2,
         _ => spec.group == Group::Json && spec.only_key(args.len()) == Some(1),
     }
@@ -51,11 +56,21 @@ fn has_long_argument(args: &[&[u8]]) -> bool {
     args.iter().any(|word| word.len() >= LONG_BYTES_MIN)
 }
 
-/// Returns the index of the only key of a command that [may be long](may_be_long).
-fn key_index(id: CommandId) -> usize {
+/// Returns the indexes of the keys among the `count` words of a command that [may be long](may_be_long).
+fn key_indexes(id: CommandId, count: usize) -> StepBy<Range<usize>> {
     match id {
-        CommandId::JsonDebug => 2,
-        _ => 1,
+        CommandId::JsonMSet => (1..count).step_by(3),
+        CommandId::JsonMGet => (1..count - 1).step_by(1),
+        CommandId::JsonDebug => (2..3).step_by(1),
+        _ => (1..2).step_by(1),
+    }
+}
+
+/// Locks keys. A single one leaves its stripe to others while it is read from the disk.
+fn lock<'d>(database: &'d Database, keys: &[&[u8]], now: Stamp) -> Result<Locked<'d>, StoreError> {
+    match keys {
+        [key] => database.lock_one(key, now),
+        _ => database.lock_keys(keys.iter().copied(), now),
     }
 }
 
@@ -67,7 +82,18 @@ fn is_long(context: &Context<'_>, step: Step<'_>) -> Result<bool, StoreError> {
     if spec.group != Group::Json && spec.id != CommandId::Dump {
         return Ok(false);
     }
-    let key = args[key_index(spec.id)];
+    for at in key_indexes(spec.id, args.len()) {
+        if is_long_on_key(context, step, at)? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether a command visits much of the key at this index.
+fn is_long_on_key(context: &Context<'_>, step: Step<'_>, at: usize) -> Result<bool, StoreError> {
+    let Step { spec, args, .. } = step;
+    let key = args[at];
     let database = database(context.server, step.database)?;
     let locked = database.lock_key(hash_key(key), key, Access::Any, context.turn.now)?;
     locked.read(|view| {
@@ -75,9 +101,13 @@ fn is_long(context: &Context<'_>, step: Step<'_>) -> Result<bool, StoreError> {
             return false;
         }
         let draft = view.draft();
+        let visits_much = |words: &[&[u8]]| visits_much_json(spec.id, words, key, &draft);
         match spec.id {
             CommandId::Dump => draft.kind(key).is_some_and(Kind::is_module),
-            id => visits_much_json(id, args, key, &draft),
+            // The same command with only this key.
+            CommandId::JsonMGet => visits_much(&[args[0], key, args[args.len() - 1]]),
+            CommandId::JsonMSet => visits_much(&[args[0], key, args[at + 1], args[at + 2]]),
+            _ => visits_much(args),
         }
     })
 }
@@ -126,7 +156,7 @@ pub(super) fn run(
     Ok(Flow::RetryAfter(Box::pin(async move {
         let _slot = server.read_slots.take(Extent::Key).await;
         // A lasting error is reported by the attempt under the lock.
-        if let Ok(outcome) = tokio::task::block_in_place(|| attempt.run(&server)) {
+        if let Ok(Some(outcome)) = tokio::task::block_in_place(|| attempt.run(&server)) {
             drop(sender.send(outcome));
         }
         Vec::new()
@@ -147,11 +177,12 @@ fn finish(
     } = context;
     let Step { spec, args, .. } = step;
     let database = database(server, step.database)?;
-    let key = args[key_index(spec.id)];
-    let mut locked = database.lock_one(key, turn.now)?;
+    let indexes = key_indexes(spec.id, args.len());
+    let keys: Vec<&[u8]> = indexes.map(|at| args[at]).collect();
+    let mut locked = lock(database, &keys, turn.now)?;
     // A read may show any moment since its request, but a cache must not get a value after its invalidation.
     let must_be_current = spec.is_write() || session.caching.tracking.is_some();
-    if must_be_current && !locked.is_at(key, &outcome.version)? {
+    if must_be_current && !locked.is_at(&keys, &outcome.version)? {
         return Ok(None);
     }
     let notifier = &server.frontend.notifier;
@@ -191,9 +222,34 @@ struct Attempt {
 }
 
 impl Attempt {
-    fn run(mut self, server: &Server) -> Result<Outcome, StoreError> {
+    /// Copies the keys. Returns `None` if one of several has another type, because a long string would be copied in
+    /// full.
+    fn copy<'s>(
+        &self,
+        server: &'s Server,
+        now: Stamp,
+    ) -> Result<Option<DetachedKeys<'s>>, StoreError> {
+        let indexes = key_indexes(self.spec.id, self.words.len());
+        let keys: Vec<&[u8]> = indexes.map(|at| self.words[at].as_slice()).collect();
+        let database = database(server, self.circumstances.database)?;
+        let locked = lock(database, &keys, now)?;
+        let has_other_type = locked.read(|view| {
+            let draft = view.draft();
+            let mut kinds = keys.iter().filter_map(|key| draft.kind(key));
+            kinds.any(|kind| !kind.is_module())
+        })?;
+        if has_other_type && keys.len() > 1 {
+            return Ok(None);
+        }
+        locked.detach(&keys).map(Some)
+    }
+
+    fn run(mut self, server: &Server) -> Result<Option<Outcome>, StoreError> {
         let begun = Instant::now();
         let present = server.instance.clock.present();
+        let Some(copy) = self.copy(server, present.now)? else {
+            return Ok(None);
+        };
         let mut draw = || self.random.u64(..);
         let mut env = Env {
             now: present.now,
@@ -208,9 +264,7 @@ impl Attempt {
         let mut effects = EffectWriter::default();
         let mut has_only_repeats = false;
         let words = self.words;
-        let name = &words[key_index(self.spec.id)];
-        let key = database(server, self.circumstances.database)?.detach(name, present.now)?;
-        let version = key.read(|mut draft| {
+        let version = copy.read(|mut draft| {
             let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
             execute(self.spec, &args, &mut draft, &mut env, &mut reply);
             // The effects can take the memory of the arguments.
@@ -219,12 +273,12 @@ impl Attempt {
             draft.finish(&mut effects);
         })?;
         let is_complete = !reply.is_cut();
-        Ok(Outcome {
+        Ok(Some(Outcome {
             version,
             reply: is_complete.then_some(bytes),
             effects,
             has_only_repeats,
             took: begun.elapsed(),
-        })
+        }))
     }
 }

@@ -5,13 +5,13 @@ use tandem_merge::{Concurrency, EffectWriter};
 use tandem_store::database::KeyVersion;
 use tokio::sync::oneshot;
 
-/// A command that runs on a copy of its key.
+/// A command that runs on a copy of its keys.
 #[derive(Debug)]
 pub struct Detached {
     /// Number of attempts, including this one.
     pub(crate) attempts: u8,
     pub(crate) circumstances: Circumstances,
-    /// Stays empty if the copy could not be read.
+    /// Stays empty if the keys could not be copied or read.
     pub(crate) outcome: oneshot::Receiver<Outcome>,
 }
 

@@ -1,7 +1,7 @@
-//! A copy of one key, on which a long command runs without a lock. Large collections share their leaves with it.
+//! A copy of a few keys, on which a long command runs without a lock. Large collections share their leaves with it.
 //!
 //! ```text
-//! detach ─▶ DetachedKey::read ─▶ effects ─▶ lock ─▶ Locked::is_at(version) ─▶ commit
+//! lock ─▶ detach ─▶ DetachedKeys::read ─▶ effects ─▶ lock ─▶ Locked::is_at(version) ─▶ commit
 //! ```
 
 use super::{Database, Locked};
@@ -12,25 +12,31 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use tandem_merge::{Draft, Object, Objects, OriginIndex, Origins, Stamp};
 
-/// A key as it was at one moment.
+/// Keys as they were at one moment.
 #[derive(Debug)]
-pub struct DetachedKey<'d> {
+pub struct DetachedKeys<'d> {
     database: &'d Database,
-    object: Option<Object>,
+    objects: Vec<Object>,
     now: Stamp,
     version: KeyVersion,
 }
 
-/// Everything on which the effects of a command on a [`DetachedKey`] depend.
+/// Everything on which the effects of a command on [`DetachedKeys`] depend.
 #[derive(Debug)]
 pub struct KeyVersion {
-    has_changed: Arc<AtomicBool>,
-    /// The watch misses a flush, which replaces the tree.
+    /// One for each key, in their order.
+    watches: Vec<Watch>,
+    /// A watch misses a flush, which replaces the tree.
     tree: Weak<Tree>,
-    /// The watch also misses expiry.
-    expiry: Expiry,
     origins: Arc<Origins>,
     own: Option<OriginIndex>,
+}
+
+#[derive(Debug)]
+struct Watch {
+    has_changed: Arc<AtomicBool>,
+    /// The flag misses expiry.
+    expiry: Expiry,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -39,38 +45,55 @@ struct Expiry {
     hidden_upto: Option<Stamp>,
 }
 
-impl Database {
-    /// Copies a key. It is locked only during this call.
-    pub fn detach(&self, key: &[u8], now: Stamp) -> Result<DetachedKey<'_>, StoreError> {
-        let mut locked = self.lock_one(key, now)?;
+impl<'d> Locked<'d> {
+    /// Copies locked keys, and releases the lock. The time grows with the square of their number.
+    pub fn detach(mut self, keys: &[&[u8]]) -> Result<DetachedKeys<'d>, StoreError> {
+        let mut watches = Vec::new();
+        let mut objects: Vec<Object> = Vec::new();
+        for &key in keys {
+            let has_changed = self.watch(key);
+            let expiry = self.expiry_of(key)?;
+            watches.push(Watch {
+                has_changed,
+                expiry,
+            });
+            if objects.iter().all(|it| it.key() != key) {
+                let object = self.read(|view| view.object(key).cloned())?;
+                objects.extend(object);
+            }
+        }
         let version = KeyVersion {
-            has_changed: locked.watch(key),
-            tree: Arc::downgrade(&self.cells.tree()),
-            expiry: locked.expiry_of(key)?,
-            origins: locked.guards.origins().cloned().unwrap_or_default(),
-            own: locked.own,
+            watches,
+            tree: Arc::downgrade(&self.database.cells.tree()),
+            origins: self.guards.origins().cloned().unwrap_or_default(),
+            own: self.own,
         };
-        let object = locked.read(|view| view.object(key).cloned())?;
-        Ok(DetachedKey {
-            database: self,
-            object,
-            now,
+        Ok(DetachedKeys {
+            database: self.database,
+            objects,
+            now: self.now,
             version,
         })
     }
-}
 
-impl Locked<'_> {
-    /// Whether a locked key is still as it was copied, so that effects on the copy may be committed.
-    pub fn is_at(&self, key: &[u8], version: &KeyVersion) -> Result<bool, StoreError> {
+    /// Whether locked keys are still as they were copied, so that effects on the copy may be committed. `keys` must be
+    /// the same as for [`detach`](Self::detach).
+    pub fn is_at(&self, keys: &[&[u8]], version: &KeyVersion) -> Result<bool, StoreError> {
+        assert_eq!(keys.len(), version.watches.len(), "each key has a watch");
         let origins = self.guards.origins();
-        Ok(!version.has_changed.load(Ordering::Relaxed)
-            && version.own == self.own
+        let tree = Arc::downgrade(&self.database.cells.tree());
+        let is_same_database = version.own == self.own
             && origins.is_some_and(|it| Arc::ptr_eq(it, &version.origins))
-            && version
-                .tree
-                .ptr_eq(&Arc::downgrade(&self.database.cells.tree()))
-            && version.expiry == self.expiry_of(key)?)
+            && version.tree.ptr_eq(&tree);
+        if !is_same_database {
+            return Ok(false);
+        }
+        for (&key, watch) in keys.iter().zip(&version.watches) {
+            if watch.has_changed.load(Ordering::Relaxed) || watch.expiry != self.expiry_of(key)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     fn expiry_of(&self, key: &[u8]) -> Result<Expiry, StoreError> {
@@ -81,8 +104,8 @@ impl Locked<'_> {
     }
 }
 
-impl DetachedKey<'_> {
-    /// Runs `read` on a draft of the key, and returns the version that it has seen.
+impl DetachedKeys<'_> {
+    /// Runs `read` on a draft of the keys, and returns the version that it has seen.
     ///
     /// # Errors
     /// A leaf is unreadable, or a checkpoint has removed it. The caller must discard all output of `read`.
@@ -93,9 +116,9 @@ impl DetachedKey<'_> {
     }
 }
 
-impl Objects for DetachedKey<'_> {
+impl Objects for DetachedKeys<'_> {
     fn object(&self, key: &[u8]) -> Option<&Object> {
-        self.object.as_ref().filter(|it| it.key() == key)
+        self.objects.iter().find(|it| it.key() == key)
     }
 
     fn packs_json(&self) -> bool {

@@ -3,6 +3,7 @@
 use super::counting::Account;
 use crate::support::{Client, Site, until};
 use tandem_proto::value::Value;
+use tandem_store::hash::{hash_key, stripe_of};
 use tandem_support::child::isolated;
 
 const MIB: usize = 1 << 20;
@@ -76,11 +77,13 @@ fn a_transaction_sees_and_changes_the_bits_that_it_has_loaded() {
 }
 
 #[test]
-fn effects_on_a_copy_are_void_after_any_change_of_the_key() {
+fn effects_on_a_copy_are_void_after_any_change_of_a_key() {
     let site = Site::start(&[]);
     let mut client = site.client();
+    let keys: [&[u8]; 2] = [b"j", b"k"];
     for (line, later, is_current) in [
         ("SET other 1", 0, true),
+        ("JSON.SET j $ 1", 0, false),
         ("JSON.SET k $.a 2", 0, false),
         ("RENAME k other", 0, false),
         ("PERSIST k", 0, false),
@@ -90,10 +93,11 @@ fn effects_on_a_copy_are_void_after_any_change_of_the_key() {
         client.ok(&["JSON.SET", "k", "$", "{}"]);
         client.call_line("EXPIRE k 1000");
         let database = site.database(0);
-        let version = database.detach(b"k", 0).unwrap().read(|_| {}).unwrap();
+        let locked = database.lock_keys(keys.into_iter(), 0).unwrap();
+        let version = locked.detach(&keys).unwrap().read(|_| {}).unwrap();
         client.call_line(line);
-        let locked = database.lock_one(b"k", later).unwrap();
-        assert_eq!(locked.is_at(b"k", &version).unwrap(), is_current, "{line}");
+        let locked = database.lock_keys(keys.into_iter(), later).unwrap();
+        assert_eq!(locked.is_at(&keys, &version).unwrap(), is_current, "{line}");
     }
 }
 
@@ -114,4 +118,46 @@ fn a_long_write_leaves_its_thread_to_other_clients() {
     drop(locked);
     assert_eq!(writer.reply_bytes(), b"+OK\r\n");
     assert_eq!(other.text(&["JSON.GET", "k"]), text);
+}
+
+#[test]
+fn long_commands_on_several_keys_leave_their_thread_to_other_clients() {
+    let site = Site::start(&["--io-threads", "1"]);
+    let mut client = site.client();
+    let mut other = site.client();
+    let text = document(MIB);
+    // The stripe of the small document comes first, so no thread holds the other one while it waits.
+    let mut keys = ["j", "k"];
+    keys.sort_by_key(|key| stripe_of(hash_key(key.as_bytes())));
+    let [small, large] = keys;
+    other.ok(&["SET", "other", "1"]);
+    let database = site.database(0);
+    let mut run_beside_other = |args: &[&str]| {
+        let locked = database.lock_one(small.as_bytes(), 0).unwrap();
+        client.ask(args);
+        let shown = format!("cmd={}", args[0]);
+        until("has begun", || {
+            other.text(&["CLIENT", "LIST"]).contains(&shown)
+        });
+        drop(locked);
+        String::from_utf8(client.reply_bytes()).unwrap()
+    };
+    let written = run_beside_other(&["json.mset", small, "$", "7", large, "$", &text]);
+    assert_eq!(written, "+OK\r\n");
+    let read = run_beside_other(&["json.mget", large, small, "missing", "."]);
+    let length = text.len();
+    let expected = format!("*3\r\n${length}\r\n{text}\r\n$1\r\n7\r\n$-1\r\n");
+    assert_eq!(read, expected);
+}
+
+#[test]
+fn a_long_write_to_several_keys_changes_none_if_one_has_another_type() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let text = document(300 << 10);
+    client.ok(&["SET", "j", "1"]);
+    let refused = client.call_bytes(&["JSON.MSET", "k", "$", &text, "j", "$", "2"]);
+    assert_eq!(refused.first(), Some(&b'-'));
+    assert_eq!(client.call_bytes(&["EXISTS", "k"]), b":0\r\n");
+    assert_eq!(client.text(&["GET", "j"]), "1");
 }
