@@ -165,7 +165,8 @@ impl<T> Ring<T> {
         self.flight_count += 1;
         Request {
             slot: slot as u64,
-            // The read fails with `EAGAIN` if its submission would wait for a lock or for the queue of the device.
+            // The read fails with `EAGAIN` if its submission would wait for a lock. It still waits for room in the
+            // device's queue, because ext4 and XFS do not pass the flag on.
             flags_and_key: u64::from(ReadWriteFlags::NOWAIT.bits()) << 32,
             operation: IOCB_CMD_PREAD,
             file: read.file.as_raw_fd() as u32,

@@ -21,9 +21,6 @@ use crate::aio::{READS_MAX, Read, Ring};
 use crate::readers::{Task, Way};
 use crate::tree::{Arrived, BlockPlace, Lookup, Obstacle, Tree};
 
-/// Largest number of rows that a caller reads directly. They wait in the caches for the last one, and only the page
-/// cache has room for a long list.
-const ROWS_MAX: usize = 64;
 /// Largest number of direct reads for one lookup. It needs another one after each wrong answer of a filter.
 const BLOCKS_MAX: usize = 3;
 /// Time after which direct reads are tried again, if the kernel has refused them.
@@ -35,6 +32,8 @@ pub struct DirectReader<W> {
     queue: VecDeque<Job<W>>,
     /// Created for the first direct read.
     ring: Option<Box<Ring<Submitted<W>>>>,
+    /// Largest number of its reads in flight.
+    depth: usize,
     refused_at: Option<Instant>,
 }
 
@@ -56,6 +55,7 @@ impl<W> Default for DirectReader<W> {
         Self {
             queue: VecDeque::new(),
             ring: None,
+            depth: READS_MAX,
             refused_at: None,
         }
     }
@@ -70,9 +70,16 @@ impl<W> std::fmt::Debug for DirectReader<W> {
 }
 
 impl<W: Send + Sync + 'static> DirectReader<W> {
+    /// Limits it to its share of the reads in flight, if this many threads have a reader. A submission waits while the
+    /// device's queue is full, so all of them together must not fill it.
+    pub fn share_among(&mut self, thread_count: usize) {
+        self.depth = (READS_MAX / thread_count.max(1)).max(1);
+    }
+
     /// Queues lookups, or passes them to other threads if they belong in the page cache.
     pub(crate) fn add(&mut self, tree: &Arc<Tree>, lookups: Vec<Lookup>, waiter: &Arc<W>) {
-        if lookups.len() > ROWS_MAX || !tree.exceeds_page_cache() {
+        // The rows of a long list wait for the last one, and only the page cache has room for that.
+        if lookups.len() > self.depth || !tree.exceeds_page_cache() {
             return start_on_threads(tree, lookups, waiter);
         }
         self.queue.extend(lookups.into_iter().map(|lookup| Job {
@@ -131,10 +138,10 @@ impl<W: Send + Sync + 'static> DirectReader<W> {
     /// caller must call [`collect`](Self::collect).
     pub fn advance(&mut self, register: impl Fn(BorrowedFd<'_>) -> io::Result<()>) -> Vec<W> {
         let mut finished = Vec::new();
-        while !self.queue.is_empty() && self.flight_count() < READS_MAX {
+        while !self.queue.is_empty() && self.flight_count() < self.depth {
             let since = Instant::now();
             let mut reads = Vec::new();
-            while self.flight_count() + reads.len() < READS_MAX
+            while self.flight_count() + reads.len() < self.depth
                 && let Some(job) = self.queue.pop_front()
             {
                 match job.attempt() {
@@ -184,7 +191,7 @@ impl<W: Send + Sync + 'static> DirectReader<W> {
     }
 
     fn fail(&mut self, job: Job<W>, error: &io::Error) {
-        // The device is busy, or this one block is unreadable.
+        // The read would have had to wait, or this one block is unreadable.
         if matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EIO)) {
             job.pass_on(None);
         } else {

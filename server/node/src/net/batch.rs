@@ -252,6 +252,7 @@ impl Batch {
         if lists.is_empty() || !session.user.login.is_valid() {
             return false;
         }
+        self.reader.share_among(server.workers());
         let waiter = Arc::new(Loading::new(inbox, session.ticket()));
         for ahead in lists {
             ahead.start(&mut self.reader, &waiter);

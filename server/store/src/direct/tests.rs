@@ -146,6 +146,18 @@ fn cold_rows_are_read_directly_and_not_again_by_their_commands() {
 }
 
 #[test]
+fn one_of_several_threads_takes_only_its_share_of_the_queue_of_the_device() {
+    let mut world = World::new();
+    world.reader.share_among(4);
+    world.empty_page_cache();
+    let ended = world.begin(0..KEYS);
+    assert_eq!(world.reader.flight_count(), READS_MAX / 4);
+    let report = world.finish(&ended);
+    assert_eq!(report.direct + report.cached + report.threaded, KEYS);
+    world.assert_values(0..KEYS, 0);
+}
+
+#[test]
 fn rows_in_the_page_cache_need_neither_the_disk_nor_a_thread() {
     let mut world = World::new();
     let report = world.read(0..10);
