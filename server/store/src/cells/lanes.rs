@@ -11,14 +11,20 @@ use crate::record_info::RecordInfo;
 use crate::stripe::{Bucket, Stripe};
 use crate::tree::{ReadScope, Tree};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tandem_merge::overruled::{Found, Search};
-use tandem_merge::{Context, Effect, EffectReader};
+use tandem_merge::{CellId, Context, Effect, EffectReader, Object, Wanted};
 
 /// Longest wait for stripes. A script may hold one for long, and readers of the others must not wait for it.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(2);
 /// Number of lanes for each thread. With several, a thread that begins late or has busy keys takes fewer.
 const LANES_PER_THREAD: usize = 4;
+/// Most data on disk that a batch may need. Its keys are all in memory at once, even those that it deletes, and the
+/// leaves of large collections are read under the locks of many stripes.
+const COLD_BYTES_MAX: usize = 4 << 20;
+/// Weight of a leaf on disk towards [`COLD_BYTES_MAX`]. It limits the number of reads for which others may wait.
+const COLD_LEAF_BYTES: usize = 16 << 10;
 
 /// Consecutive effects of a record on one key.
 #[derive(Debug)]
@@ -51,6 +57,32 @@ impl<'r> Part<'r> {
     pub(crate) fn stripe_bit(&self) -> u64 {
         1 << stripe_of(self.hash)
     }
+
+    /// Returns the amount of data on disk that it needs for its object. `was_cold` says that it has loaded the object.
+    fn cold_bytes(&self, object: &Object, was_cold: bool) -> usize {
+        let loaded_bytes = if was_cold { object.heap_bytes() } else { 0 };
+        if !object.is_large(usize::MAX) {
+            return loaded_bytes;
+        }
+        let mut leaves: usize = 0;
+        let mut reader = EffectReader::new(self.effects);
+        while let Ok(Some(effect)) = reader.next_effect() {
+            if let Effect::Put {
+                cell: CellId::Element(_, name),
+                ..
+            }
+            | Effect::Remove {
+                cell: CellId::Element(_, name),
+                ..
+            }
+            | Effect::Add { element: name, .. } = effect
+            {
+                leaves += usize::from(object.missing_page(Wanted::Named(name)).is_some());
+            }
+        }
+        // A list or stream that was just loaded needs the leaf at one end.
+        loaded_bytes + leaves.max(usize::from(was_cold)) * COLD_LEAF_BYTES
+    }
 }
 
 /// The state of the tree before keys are loaded, and the stripes that need no loads.
@@ -58,8 +90,17 @@ impl<'r> Part<'r> {
 pub(crate) struct Residence {
     tree: Arc<Tree>,
     version: u64,
-    /// One bit per stripe, set if all its keys were in memory.
+    /// One bit per stripe, set if all its keys were in memory, and none had leaves on disk.
     whole: u64,
+    /// The data on disk that the parts so far need.
+    cold_bytes: AtomicUsize,
+}
+
+impl Residence {
+    /// Whether the records need so much from the disk that they have to be applied one by one.
+    fn is_too_cold(&self) -> bool {
+        self.cold_bytes.load(Relaxed) > COLD_BYTES_MAX
+    }
 }
 
 /// A part of an admitted record.
@@ -96,13 +137,15 @@ impl Cells {
         let mut whole = 0;
         for (at, stripe) in self.stripes.iter().enumerate() {
             if let Some(stripe) = stripe.try_lock() {
-                whole |= u64::from((0..SLICES).all(|slice| stripe.is_whole(slice))) << at;
+                let has_all_keys = (0..SLICES).all(|slice| stripe.is_whole(slice));
+                whole |= u64::from(has_all_keys && stripe.paged.is_empty()) << at;
             }
         }
         Some(Residence {
             tree,
             version,
             whole,
+            cold_bytes: AtomicUsize::new(0),
         })
     }
 
@@ -114,25 +157,41 @@ impl Cells {
         part: &mut Part<'_>,
         only_replaces: bool,
     ) -> Result<(), StoreError> {
-        if residence.whole & part.stripe_bit() != 0 {
+        if residence.whole & part.stripe_bit() != 0 || residence.is_too_cold() {
             return Ok(());
         }
-        let guard = if only_replaces {
-            self.lock_to_replace(part.hash, part.key)?
-        } else {
-            self.lock_key(part.hash, part.key)?
-        };
-        if guard.bucket.is_none() {
+        let mut guard = self.lock_resident(part.hash, part.key);
+        let was_cold = guard.bucket.is_none();
+        if was_cold {
+            drop(guard);
+            guard = if only_replaces {
+                self.lock_to_replace(part.hash, part.key)?
+            } else {
+                self.lock_key(part.hash, part.key)?
+            };
+        }
+        let Some(bucket) = guard.bucket else {
             // A copy, because the stub would keep its whole block in memory.
             let copy = guard.stub.as_deref().map(Box::from);
             part.stored = copy.map_or(Stored::Nothing, Stored::Stub);
+            return Ok(());
+        };
+        let bytes = ReadScope::run(|scope| {
+            let object = guard.stripe.at(scope, part.hash, bucket);
+            object.map_or(0, |object| part.cold_bytes(object, was_cold))
+        })?;
+        if bytes > 0 {
+            residence.cold_bytes.fetch_add(bytes, Relaxed);
         }
         Ok(())
     }
 
     /// Locks a set of stripes for [`apply_steps`](Self::apply_steps). Returns `None` if one of them is busy, or if
-    /// `residence` is out of date.
+    /// `residence` is out of date or too cold.
     pub(crate) fn lock_lanes(&self, residence: &Residence, wanted: u64) -> Option<Guards<'_>> {
+        if residence.is_too_cold() {
+            return None;
+        }
         let deadline = Instant::now() + LOCK_TIMEOUT;
         let mut guards = Guards::default();
         for (at, stripe) in self.stripes.iter().enumerate() {

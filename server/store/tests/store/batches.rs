@@ -8,8 +8,8 @@ use sites::{Site, Writer, key_name};
 use std::collections::HashSet;
 use std::sync::Barrier;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use tandem_merge::NEVER;
 use tandem_merge::history::Refused;
+use tandem_merge::{Kind, NEVER};
 use tandem_store::{Crew, StoreError};
 
 /// Returns a writer whose log has its own random records, and concurrent ones of another master.
@@ -136,6 +136,62 @@ fn a_batch_ends_at_a_gap_or_an_invalid_record() {
         assert_eq!(found.in_runs, 120);
         assert_eq!(replica.database.cells.keys(), 120);
         assert_eq!(replica.records(), records[..120]);
+    }
+}
+
+/// Lets a replica with all data on disk receive the records of `act`. Returns how many of them were in runs.
+fn in_runs_when_cold(writer: &mut Writer, act: impl FnOnce(&mut Writer)) -> usize {
+    let replica = Site::new();
+    replica.take_all(&writer.site);
+    replica.unload();
+    let before = writer.site.records().len();
+    act(writer);
+    let records = writer.site.records();
+    let found = replica.receive(&writer.site, &records[before..], Some(&Crew::new(4)));
+    assert!(found.error.is_none(), "{:?}", found.error);
+    assert_eq!(replica.digests(), writer.site.digests());
+    found.in_runs
+}
+
+#[test]
+fn large_values_on_disk_are_deleted_one_by_one() {
+    let keys: Vec<_> = (0..100).map(key_name).collect();
+    for (bytes, expected) in [(100, keys.len()), (60_000, 0)] {
+        let value = vec![b'x'; bytes];
+        let mut writer = Writer::new(1, 0);
+        for key in &keys {
+            writer.write(&[key], |draft| draft.set(key, &value, NEVER));
+        }
+        let in_runs = in_runs_when_cold(&mut writer, |writer| {
+            for key in &keys {
+                writer.write(&[key], |draft| {
+                    draft.delete(key);
+                });
+            }
+        });
+        assert_eq!(in_runs, expected, "values of {bytes} bytes");
+    }
+}
+
+#[test]
+fn no_run_reads_hundreds_of_leaves_under_its_locks() {
+    let key = key_name(0);
+    let fields: Vec<_> = (0..2_000).map(key_name).collect();
+    for (count, expected) in [(100, 100), (1_000, 0)] {
+        let mut writer = Writer::new(1, 0);
+        writer.write(&[&key], |draft| {
+            for field in &fields {
+                draft.put(&key, Kind::Hash, field, &[b'x'; 100]);
+            }
+        });
+        let in_runs = in_runs_when_cold(&mut writer, |writer| {
+            for field in &fields[..count] {
+                writer.write(&[&key], |draft| {
+                    draft.put(&key, Kind::Hash, field, b"new");
+                });
+            }
+        });
+        assert_eq!(in_runs, expected, "{count} fields");
     }
 }
 
