@@ -155,7 +155,8 @@ fn assert_lists(page: &str, known: &[String], elsewhere: &BTreeSet<String>) {
     );
 }
 
-const DOUBLE_MASTER: &str = "docs/reference/doublemaster.md";
+/// The page that lists the fields which a `DoubleMaster` and a `HubCluster` share with a `SingleMaster`.
+const SINGLE_MASTER: &str = "docs/reference/singlemaster.md";
 
 #[test]
 fn a_row_lists_its_fields_and_their_parents() {
@@ -167,22 +168,22 @@ fn a_row_lists_its_fields_and_their_parents() {
 }
 
 #[test]
-fn the_reference_lists_every_field_of_a_double_master_and_no_other() {
-    assert_lists(DOUBLE_MASTER, &fields_of("doublemasters"), &BTreeSet::new());
+fn the_reference_lists_every_field_of_a_single_master_and_no_other() {
+    assert_lists(SINGLE_MASTER, &fields_of("singlemasters"), &BTreeSet::new());
 }
 
 #[test]
 fn the_reference_lists_every_field_that_a_hub_cluster_adds_and_no_other() {
-    let shared = listed_in(&read(DOUBLE_MASTER));
+    let shared = listed_in(&read(SINGLE_MASTER));
     let known = fields_of("hubclusters");
     assert_lists("docs/reference/hubcluster.md", &known, &shared);
 }
 
 #[test]
-fn the_reference_lists_every_field_that_a_single_master_adds_and_no_other() {
-    let shared = listed_in(&read(DOUBLE_MASTER));
-    let known = fields_of("singlemasters");
-    assert_lists("docs/reference/singlemaster.md", &known, &shared);
+fn the_reference_lists_every_field_that_a_double_master_adds_and_no_other() {
+    let shared = listed_in(&read(SINGLE_MASTER));
+    let known = fields_of("doublemasters");
+    assert_lists("docs/reference/doublemaster.md", &known, &shared);
 }
 
 #[test]
