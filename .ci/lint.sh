@@ -50,9 +50,17 @@ lint_go() {
     dirname "$@" | sort -u | while read -r folder; do (cd "$folder" && go vet .); done
 }
 
+# The owner of an action can move a tag to other code.
+check_pinned_actions() {
+    local unpinned
+    unpinned=$(grep -rnE '^[ -]*uses:' .github | grep -vE 'uses: (\./|[^ ]+@[0-9a-f]{40} # v[0-9])' || true)
+    [ -z "$unpinned" ] || fail "pin these actions as NAME@COMMIT # vVERSION:"$'\n'"$unpinned"
+}
+
 lint_workflows() {
     install_from_conda actionlint=1.7 -- bin/actionlint
     actionlint "$@"
+    check_pinned_actions
 }
 
 lint_typescript() { fail "there is no linter for TypeScript yet: add eslint and tsc to .ci/lint.sh for $*"; }

@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 310
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@08c6903cd8c0fde910a37f88322edcfb5dd907a8 # v5.0.0
         with:
           persist-credentials: false
           # `upgrades` builds the previous release.
@@ -32,7 +32,7 @@ jobs:
       - if: (failure() || cancelled()) && matrix.step == 'driver'
         run: sudo tar --create --gzip --file evidence.tar.gz --directory "$RUNNER_TEMP" evidence
       - if: (failure() || cancelled()) && matrix.step == 'driver'
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: evidence
           path: evidence.tar.gz
