@@ -89,7 +89,7 @@ enum Command {
     Copy(copy::run::CopyOptions),
     /// Compare a database of two servers, also while clients write
     Compare(compare::CompareOptions),
-    /// Run the masters and replicas of a resource on this machine, with automatic failover
+    /// Run the instances of a resource on this machine, with automatic failover
     Local {
         /// Manifest file [default: a built-in example, two masters with one replica each]
         file: Option<PathBuf>,

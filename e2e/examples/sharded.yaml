@@ -1,4 +1,4 @@
-# Two shards, each a master with two replicas. To start them on this machine, run
+# Two shards, each a primary with two replicas. To start them on this machine, run
 #   tandem local sharded.yaml
 # and connect with `redis-cli -c -p 7000`. Change `shards` while it runs, and partitions move.
 apiVersion: tandem.dev/v1alpha1

@@ -42,7 +42,7 @@ async function open(t, url, options) {
     page,
     sees,
     press: (name) => page.getByRole("button", { name }).click(),
-    master: (site) => page.locator(".group", { hasText: site }).locator(".master b").innerText(),
+    primary: (group) => page.locator(".group", { has: page.locator("h3", { hasText: group }) }).locator(".primary b").innerText(),
     screenshot: (name) => SCREENSHOTS && page.screenshot({ path: `${SCREENSHOTS}/${name}.png`, fullPage: true }),
   };
 }
@@ -58,33 +58,35 @@ test("the buttons cause faults, and the page and the traces show the repair", as
   await once(collector.listen(0, "127.0.0.1").unref(), "listening");
   const OTEL_EXPORTER_OTLP_ENDPOINT = `http://127.0.0.1:${collector.address().port}`;
   const { url, stop } = await local(t, "double-master.yaml", 15400, { OTEL_EXPORTER_OTLP_ENDPOINT });
-  const { page, sees, press, master, screenshot } = await open(t, url, { viewport: { width: 1180, height: 600 } });
+  const { page, sees, press, primary, screenshot } = await open(t, url, { viewport: { width: 1180, height: 600 } });
+
+  await sees("#mode", "Async mode: a failover can lose");
 
   const writer = start(t, "redis-cli", "-p 15403 -r 100000 -i 0.002 INCR visits");
   for (const curve of ["writes", "memory", "disk"]) await sees(`#${curve} b`, /^[1-9]\d/);
-  await press(`Cut ${await master("Site b")}`);
+  await press(`Cut ${await primary("Group b")}`);
   await sees("#lines text", "✕");
   await sees("#state", "Waiting for");
   await sees("#lag b", /^\d{3}|K/);
   await sees("#state", "✓ Ready");
   await sees("#failovers", "None so far");
 
-  const first = await master("Site a");
+  const first = await primary("Group a");
   await press(`Kill ${first}`);
   await sees("article", new RegExp(`replaces ${first}.*signal 9.*Nothing is missing.*Masters linked`));
   await sees("#state", "✓ Ready");
   assert.equal(await page.locator("#lines path:not(.bad)").count(), 3);
   await screenshot("page");
 
-  const second = await master("Site a");
+  const second = await primary("Group a");
   await press(`Hang ${second}`);
   await sees(`#${second}`, "✕ hung");
-  await sees("article", new RegExp(`replaces ${second}.*no answer.*Old master is back`));
+  await sees("article", new RegExp(`replaces ${second}.*no answer.*Old primary is back`));
 
   await writer.stop();
   await stop();
   await sees("#problem", "out of date");
-  for (const part of ["reconcile", "DoubleMaster/dm", "FailoverStarted", `make ${second} the master`]) {
+  for (const part of ["reconcile", "DoubleMaster/dm", "FailoverStarted", `make ${second} the primary`]) {
     assert.ok(traces.includes(part), `no span has ${part}`);
   }
 });
@@ -95,12 +97,12 @@ test("a hub and a remote cluster fit on a phone and need no colour", async (t) =
   appendFileSync("west.yaml", execFileSync(TANDEM, invite.split(" ")));
   const { url } = await local(t, "hub-cluster.yaml", 15500);
   await local(t, "west.yaml", 15700);
-  const { page, sees, press, master, screenshot } = await open(t, url, { viewport: { width: 375, height: 700 }, isMobile: true });
+  const { page, sees, press, primary, screenshot } = await open(t, url, { viewport: { width: 375, height: 700 }, isMobile: true });
   await page.evaluate(() => (document.documentElement.style.filter = "grayscale(1)"));
   await sees("[id='remote/west']", "✓ Active");
   assert.equal(await page.locator("#lines path").count(), 9);
-  await press(`Cut ${await master("Site tj")}`);
-  await sees("h3", "Site tj · Isolated");
+  await press(`Cut ${await primary("Group tj")}`);
+  await sees("h3", "Group tj · Isolated");
   await sees("#lines text", "✕");
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 375);
   await screenshot("page-phone");
@@ -121,7 +123,7 @@ test("the tutorial shows the loser of a conflict, and keys and values stay text"
   const odd = String.raw`"<img src=x>\x1b[2J\xe2\x80\xae\xff"`;
   assert.equal(ask(cut), "OK");
   // Both masters have lost their link.
-  await page.locator(".card.master small.bad").nth(1).waitFor();
+  await page.locator(".card.primary small.bad").nth(1).waitFor();
   for (const step of [first, [2, `HSET ${odd} ${odd} ${odd}`], second, [3, `HSET ${odd} ${odd} plain`], heal]) {
     assert.match(ask(step), /^(OK|1)$/);
   }
@@ -149,7 +151,7 @@ test("a resource with a password has no buttons and shows no keys", async (t) =>
 
 test("a sharded cluster shows its partitions and moves above the chosen shard", async (t) => {
   const { url } = await local(t, "sharded.yaml", 15900);
-  const { page, sees, press, master } = await open(t, url);
+  const { page, sees, press, primary } = await open(t, url);
   await sees("#balance", "✓ Balanced");
   await sees("[id='shard/sc-1']", "8 partitions");
   writeFileSync("sharded.yaml", readFileSync("sharded.yaml", "utf8").replace("shards: 2", "shards: 3"));
@@ -158,7 +160,7 @@ test("a sharded cluster shows its partitions and moves above the chosen shard", 
 
   await page.locator("#shards").getByRole("link", { name: "sc-2" }).click();
   await sees("#services", "sc-2-rw");
-  const first = await master("Site a");
+  const first = await primary("Group a");
   await press(`Kill ${first}`);
   await sees("article", `replaces ${first}`);
 });

@@ -124,7 +124,7 @@ fn masters_on_one_node_are_separated_without_moving_the_writer() {
             last.slot,
             told.slot_outage(&last.slot, since).as_millis(),
         ));
-        assert_eq!(last.cause, format!("several masters are on node {node}"));
+        assert_eq!(last.cause, format!("several primaries are on node {node}"));
         assert_eq!(target(&status, "rw"), Some(writer.name.clone()));
         let places = ["a", "b"].map(|slot| {
             let name = &master(&status, slot).unwrap().name;

@@ -47,7 +47,7 @@ fn it_shows_the_pair(stage: &Stage, pair: &Pair) {
         "{json}"
     );
     let explained = stage.kubectl_tandem_says(&["explain", NAME]).unwrap();
-    assert!(explained.contains("SLOT a"), "{explained}");
+    assert!(explained.contains("GROUP a"), "{explained}");
     stage.says(explained);
 }
 

@@ -36,7 +36,7 @@ fn status_names_members_services_and_the_last_failover_even_when_stopped() {
     for word in [
         "the runtime is running, pid",
         &old.name,
-        "double_master",
+        "primary",
         "streaming",
         "dm-rw",
     ] {

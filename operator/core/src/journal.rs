@@ -88,6 +88,22 @@ struct Entry {
     report: FailoverReport,
     name: String,
     served: bool,
+    /// The sentences of the outcome that have been announced.
+    announced: Vec<String>,
+}
+
+impl Entry {
+    /// Returns the part of the outcome that has not been announced yet, and counts it as announced.
+    fn take_news(&mut self) -> Option<String> {
+        let mut news = self.report.outcome();
+        news.retain(|sentence| !self.announced.contains(sentence));
+        if news.is_empty() {
+            return None;
+        }
+        let line = format!("Group {}: {}", self.report.start.group, news.join(" "));
+        self.announced.extend(news);
+        Some(line)
+    }
 }
 
 impl Journal {
@@ -139,6 +155,8 @@ impl Journal {
         self.store.save(&name, &report);
         inner.remember(report.clone(), name.clone());
         inner.open.push(Entry {
+            // The event of the claim has said what may be missing.
+            announced: report.missing().into_iter().collect(),
             report,
             name,
             served: false,
@@ -198,11 +216,11 @@ impl Journal {
             if entry.report.is_served() && !entry.served {
                 entry.served = true;
                 let served = Event::new(Reason::FailoverServed, entry.report.headline());
-                events.push(served);
+                events.push((served, entry.take_news()));
             }
             if entry.report.closed {
-                let line = entry.report.headline();
-                events.push(Event::new(Reason::FailoverRestored, line));
+                let restored = Event::new(Reason::FailoverRestored, entry.report.headline());
+                events.push((restored, entry.take_news()));
             }
             changed.push((entry.report.clone(), entry.name.clone()));
         }
@@ -211,8 +229,8 @@ impl Journal {
             inner.remember(report, name);
         }
         drop(inner);
-        for event in &events {
-            self.announcer.event(event);
+        for (event, news) in &events {
+            self.announcer.sequel(event, news.as_deref());
         }
     }
 }
@@ -259,4 +277,60 @@ pub fn latest(mut names: Vec<String>, read: impl Fn(&str) -> Option<String>) -> 
     recent.reverse();
     trim(&mut recent, RECENT, is_failure);
     recent
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[derive(Debug)]
+    struct Nowhere;
+
+    impl ReportStore for Nowhere {
+        fn save(&self, _: &str, _: &FailoverReport) {}
+
+        fn location(&self, name: &str) -> String {
+            name.into()
+        }
+    }
+
+    #[test]
+    fn a_terminal_shows_only_what_the_later_events_of_a_failover_add() {
+        let start = json!({
+            "group": "a", "kind": "failover", "cause": null, "witnesses": [], "candidates": [],
+            "old": "sm-a-0", "oldEpoch": 1, "new": "sm-a-1", "epoch": 2, "lostMsAgo": 0,
+            "loss": {"knownMissingRecords": 0, "unseenMs": 0},
+        });
+        let resource = ResourceName::parse("sm").unwrap();
+        let old = InstanceName::parse("sm-a-0").unwrap();
+        let before = Services::from([(resource.service(SUFFIX_RW), vec![old])]);
+        let (announcer, mut announcements) = Announcer::channel();
+        let journal = Journal::new(resource, Box::new(Nowhere), Vec::new(), announcer);
+        journal.open(serde_json::from_value(start).unwrap(), &before, 1000);
+        journal.update(|report| {
+            report.is_single = true;
+            let phases = [
+                Phase::Promoted,
+                Phase::RwSwitched,
+                Phase::Repointed,
+                Phase::TailTaken,
+            ];
+            report.advance(&phases, 1400)
+        });
+
+        let served = announcements.try_recv().unwrap();
+        assert_eq!(served.reason, Some(Reason::FailoverServed));
+        assert!(served.message.starts_with("sm-a-1 replaces sm-a-0"));
+        let line = served.line().unwrap();
+        let news =
+            "Group a: The operator switched -rw after 400 ms; clients need more time to reconnect.";
+        assert!(line.ends_with(news), "{line}");
+
+        let restored = announcements.try_recv().unwrap();
+        assert_eq!(restored.reason, Some(Reason::FailoverRestored));
+        assert_eq!(restored.message, served.message);
+        assert_eq!(restored.line(), None);
+    }
 }

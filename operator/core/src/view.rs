@@ -1,5 +1,6 @@
 //! Terminal output: event lines, and on a terminal a table that is redrawn in place below them.
 
+mod mode;
 mod progress;
 mod shards;
 mod table;
@@ -17,6 +18,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::system::clock::unix_ms;
 use crate::system::output::Output;
 
+pub(crate) use mode::describe_mode;
 pub use progress::Progress;
 pub use shards::render_cluster;
 pub use table::{align, render, render_remotes};
@@ -43,13 +45,17 @@ pub struct Announcement {
     /// Event reason, or `None` for an informational line.
     pub reason: Option<Reason>,
     pub message: String,
+    /// The part of the message that is new to the reader of a terminal, if there is any.
+    news: Option<String>,
 }
 
-impl std::fmt::Display for Announcement {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+impl Announcement {
+    /// Returns the line for a terminal, or `None` if it would only repeat an earlier one.
+    pub(crate) fn line(&self) -> Option<String> {
+        let news = self.news.as_ref()?;
         let time = rfc3339(self.at_ms);
         let clock = time.get(11..23).unwrap_or_default();
-        write!(f, "{clock} {}", self.message)
+        Some(format!("{clock} {news}"))
     }
 }
 
@@ -72,22 +78,29 @@ impl Announcer {
 
     /// Announces an informational line.
     pub fn say(&self, line: impl Into<String>) {
-        self.send(None, line.into());
+        let line: String = line.into();
+        self.send(None, &line, Some(&line));
     }
 
     /// Announces an event.
     pub fn event(&self, event: &Event) {
-        self.send(Some(event.reason), event.message.clone());
+        self.sequel(event, Some(&event.message));
     }
 
-    fn send(&self, reason: Option<Reason>, mut message: String) {
-        message.insert_str(0, &self.prefix);
+    /// Announces an event that repeats parts of an earlier one. A terminal shows only the `news`.
+    pub(crate) fn sequel(&self, event: &Event, news: Option<&str>) {
+        self.send(Some(event.reason), &event.message, news);
+    }
+
+    fn send(&self, reason: Option<Reason>, message: &str, news: Option<&str>) {
+        let message = format!("{}{message}", self.prefix);
         let word = reason.map_or_else(String::new, |reason| reason.to_string());
         tracing::info!(reason = word, event = %message, "event");
         let announcement = Announcement {
             at_ms: unix_ms(),
             reason,
             message,
+            news: news.map(|news| format!("{}{news}", self.prefix)),
         };
         if self.lines.try_send(announcement).is_err() {
             tracing::warn!("event dropped, the queue is full or closed");
@@ -107,7 +120,11 @@ pub async fn show<S: Clone + Default + PartialEq>(
     loop {
         tokio::select! {
             line = lines.recv() => match line {
-                Some(announcement) => screen.line(&announcement.to_string()),
+                Some(announcement) => {
+                    if let Some(line) = announcement.line() {
+                        screen.line(&line);
+                    }
+                }
                 None => return,
             },
             _ = ticks.tick(), if screen.is_terminal => {

@@ -222,7 +222,7 @@ fn announce_start(
         "{}: {} {}; data in {}",
         valid.name,
         if valid.is_single() {
-            "master"
+            "group"
         } else {
             "masters"
         },

@@ -312,7 +312,7 @@ fn restore(
                 if lacks_primary && is_true(known) && !is_true(condition) {
                     condition.reason = "NoMaster".into();
                     condition.message =
-                        "a group has lost its master since the runtime last looked".into();
+                        "a group has lost its primary since the runtime last looked".into();
                 } else {
                     condition.clone_from(known);
                 }

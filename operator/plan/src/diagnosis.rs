@@ -56,7 +56,7 @@ pub(crate) fn why_incomplete(status: &InstanceStatus) -> Option<String> {
     }
     let why = status.not_eligible_reason.as_deref()?;
     Some(format!(
-        "cannot be promoted: {why}. It is refilled as soon as the master has all its writes. If that does not \
+        "cannot be promoted: {why}. It is refilled as soon as the primary has all its writes. If that does not \
          happen, a damaged log holds them back: copy the keys that you need from this instance, and then \
          `kubectl tandem resync` of this instance gives them up"
     ))

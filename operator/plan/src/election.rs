@@ -310,7 +310,7 @@ fn eligibility(
     let is_voter = input.electorate.is_some() && status.ballot().synced.epoch > Epoch::NONE;
     if records_from(status, input.server_id) == 0 && known_records > 0 && !is_voter {
         return Err(format!(
-            "is empty, while {known_records} records of its slot are known"
+            "is empty, while {known_records} records of its group are known"
         ));
     }
     Ok(status.priority)
@@ -332,7 +332,7 @@ fn explain_rejection(
         "was chosen before and was not promoted in time".into()
     } else if candidate.own_records < best.own_records {
         format!(
-            "holds {} records of its slot, {chosen} {}",
+            "holds {} records of its group, {chosen} {}",
             candidate.own_records, best.own_records
         )
     } else if candidate.total_records < best.total_records {

@@ -7,7 +7,7 @@ use tandem_proto::Contact;
 
 /// Why the pod of an instance is kept although its volume was deleted.
 pub(crate) const ONLY_COPY: &str = "its volume was deleted, and no other instance has all its writes yet; if that \
-                                    lasts, give its slot a working replica, or delete the pod to give them up";
+                                    lasts, give its group a working replica, or delete the pod to give them up";
 
 /// State of an instance's pod, node and volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -187,7 +187,7 @@ impl Trouble {
                  node` ends the wait."
             }
             Self::NodeLost { .. } => {
-                "It gets a new volume once an intact master can refill it. If none can, `kubectl tandem \
+                "It gets a new volume once an intact primary can refill it. If none can, `kubectl tandem \
                  rebuild --force` gives up its data."
             }
             Self::OutOfMemory { .. } => "Raise spec.resources.limits.memory.",

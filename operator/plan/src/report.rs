@@ -208,38 +208,46 @@ impl FailoverReport {
             .map_or_else(|| "restarted".to_string(), Cause::to_string);
         let mut text = match start.kind {
             FailoverKind::First => {
-                format!("{new} is the first master of slot {slot}, epoch {epoch}.")
+                format!("{new} is the first primary of group {slot}, epoch {epoch}.")
             }
             FailoverKind::Failover => {
                 format!(
-                    "{new} replaces {old} as the master of slot {slot}, epoch {epoch}. Cause: {why}."
+                    "{new} replaces {old} as the primary of group {slot}, epoch {epoch}. Cause: {why}."
                 )
             }
             FailoverKind::Switchover => {
                 format!(
-                    "Switchover of slot {slot} from {old} to {new}, epoch {epoch}. Cause: {why}."
+                    "Switchover of group {slot} from {old} to {new}, epoch {epoch}. Cause: {why}."
                 )
             }
             FailoverKind::Resume => {
-                format!("{new} is the master of slot {slot} again, epoch {epoch}. Cause: {why}.")
+                format!("{new} is the primary of group {slot} again, epoch {epoch}. Cause: {why}.")
             }
         };
         if let Some(ms) = start.outage_ms {
             let _ = write!(text, " The voters elected it after {ms} ms without writes.");
         }
-        if let Some(ms) = self.rw_outage_ms {
-            let _ = write!(
-                text,
-                " The operator switched -rw after {ms} ms; clients need more time to reconnect."
-            );
-        }
-        if let Some(ms) = self.reached(Phase::SlotSwitched) {
-            let _ = write!(text, " The Service of the slot was switched after {ms} ms.");
-        }
-        if let Some(missing) = self.missing() {
-            let _ = write!(text, " {missing}");
+        for sentence in self.outcome() {
+            let _ = write!(text, " {sentence}");
         }
         text
+    }
+
+    /// Returns the last sentences of the headline, which change as the failover proceeds.
+    pub fn outcome(&self) -> Vec<String> {
+        let mut sentences = Vec::new();
+        if let Some(ms) = self.rw_outage_ms {
+            sentences.push(format!(
+                "The operator switched -rw after {ms} ms; clients need more time to reconnect."
+            ));
+        }
+        if let Some(ms) = self.reached(Phase::SlotSwitched) {
+            sentences.push(format!(
+                "The Service of the group was switched after {ms} ms."
+            ));
+        }
+        sentences.extend(self.missing());
+        sentences
     }
 
     /// Describes which writes of the old primary may be missing; returns `None` if none were at risk.

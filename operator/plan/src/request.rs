@@ -75,7 +75,7 @@ impl Request {
     /// Parses the target. The error describes the expected form.
     pub fn target(&self) -> Result<Target, String> {
         let wanted = match self.kind {
-            RequestKind::Switchover | RequestKind::Failover => "<slot> or <slot>=<instance>",
+            RequestKind::Switchover | RequestKind::Failover => "<group> or <group>=<instance>",
             RequestKind::Resync => "<instance>",
         };
         let bad = |error: tandem_api::NameError| format!("`{}`: {error}; use {wanted}", self.text);
@@ -136,7 +136,7 @@ mod tests {
             Ok(Target::Instance(a1))
         );
         let refused = target(RequestKind::Switchover, "a=nobody").unwrap_err();
-        assert!(refused.contains("use <slot> or <slot>=<instance>"));
+        assert!(refused.contains("use <group> or <group>=<instance>"));
         assert!(target(RequestKind::Resync, "").is_err());
     }
 }

@@ -77,13 +77,13 @@ pub fn blocked_by_move(volume: &ShardStatus, current: &Assignment) -> Option<Pro
 pub fn progress(old: &InstanceStatus, group: &Recipients) -> Progress {
     let primary = &group.primary;
     if !primary.role.is_primary() || !primary.eligible || primary.quorum.is_some() {
-        return Progress::Waiting("its slot has no intact master in Async mode");
+        return Progress::Waiting("its group has no intact primary in Async mode");
     }
     if old.cluster_id != primary.cluster_id || old.server_id != primary.server_id {
         return Progress::Foreign;
     }
     if old.epoch > primary.epoch {
-        return Progress::Waiting("it knows a later epoch than the master");
+        return Progress::Waiting("it knows a later epoch than the primary");
     }
     let has_all =
         |other: &InstanceStatus| has_merged(other, old, old.server_id, primary.epoch.next());
@@ -104,6 +104,6 @@ pub fn progress(old: &InstanceStatus, group: &Recipients) -> Progress {
     } else if old.receivers.iter().any(|it| it.kind == LinkKind::Handover) {
         Progress::Sending
     } else {
-        Progress::Waiting("the master has not fetched its writes; the master's log says why")
+        Progress::Waiting("the primary has not fetched its writes; the primary's log says why")
     }
 }

@@ -82,7 +82,7 @@ impl State {
                 )
             }
             Self::Opening { primary, .. } => format!("{primary} is being promoted"),
-            Self::Serving { primary, .. } => format!("{primary} is its master"),
+            Self::Serving { primary, .. } => format!("{primary} is its primary"),
             Self::Suspect { primary, .. } => {
                 format!("{primary} does not answer, and too few others confirm that it is lost")
             }

@@ -278,7 +278,7 @@ impl Step {
     /// Describes the step as an infinitive phrase.
     pub fn purpose(&self) -> String {
         match self {
-            Self::Promote { instance, .. } => format!("make {instance} the master of its slot"),
+            Self::Promote { instance, .. } => format!("make {instance} the primary of its group"),
             Self::Fence {
                 instance, primary, ..
             }
@@ -293,7 +293,7 @@ impl Step {
                 instance,
                 server_id,
             } => format!("have {instance} refuse server id {server_id}"),
-            Self::Members { instance, .. } => format!("tell {instance} which slots write"),
+            Self::Members { instance, .. } => format!("tell {instance} which groups write"),
             Self::Meet { instance, .. } => format!("tell {instance} where its group runs"),
             Self::FullResync {
                 instance,

@@ -59,9 +59,9 @@ pub enum Verb {
         /// Name of the resource
         name: String,
     },
-    /// Move the master role to a replica, without losing writes
+    /// Move the primary role to a replica, without losing writes
     Switchover(RoleChange),
-    /// Promote a replica without waiting for the old master
+    /// Promote a replica without waiting for the old primary
     Failover(RoleChange),
     /// Start a full resync of an instance
     Resync {
@@ -332,8 +332,8 @@ pub struct Dups {
 pub struct RoleChange {
     /// Name of the resource
     pub name: String,
-    /// Slot of the master [default: the only one]
-    #[arg(value_parser = GroupName::parse)]
+    /// Group whose primary is replaced [default: the only one]
+    #[arg(value_name = "GROUP", value_parser = GroupName::parse)]
     pub slot: Option<GroupName>,
     /// Instance to promote [default: the most up-to-date replica]
     #[arg(long, value_name = "INSTANCE")]

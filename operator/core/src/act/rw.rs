@@ -31,7 +31,7 @@ pub(super) const VOTER_TIMEOUT: Duration = Duration::from_millis(200);
 pub(super) enum MoveError {
     #[error(transparent)]
     Instance(#[from] instance_client::Error),
-    #[error("the last writes of the current master have not arrived in time; check the links")]
+    #[error("the last writes of the current primary have not arrived in time; check the links")]
     Behind,
 }
 

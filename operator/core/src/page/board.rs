@@ -13,6 +13,7 @@ use super::conflicts::Journals;
 use super::history::{History, Reading};
 use crate::journal::Journal;
 use crate::system::clock::unix_ms;
+use crate::view::describe_mode;
 
 /// All resources of this process.
 #[derive(Debug, Clone, Default)]
@@ -82,9 +83,13 @@ impl Board {
         let status = panel.status.lock().clone();
         let samples = panel.history.lock().samples();
         let conflicts = panel.conflicts.lock().clone();
-        Some(
-            json!({"status": status, "failovers": failovers, "samples": samples, "conflicts": conflicts}),
-        )
+        Some(json!({
+            "mode": describe_mode(&status),
+            "status": status,
+            "failovers": failovers,
+            "samples": samples,
+            "conflicts": conflicts,
+        }))
     }
 
     pub(super) fn conflicts(&self, id: &str) -> Option<Journals> {

@@ -9,10 +9,10 @@ const PHASES = {
   rw_switched: "-rw switched",
   claimed: "Epoch claimed",
   promoted: "Promoted",
-  slot_switched: "Slot switched",
+  slot_switched: "Group's Service switched",
   repointed: "Replicas follow",
   paired: "Masters linked",
-  tail_taken: "Old master is back",
+  tail_taken: "Old primary is back",
   tail_lost: "Last writes lost",
 };
 
@@ -63,14 +63,14 @@ function linksOf(member, status) {
   }));
 }
 
-function card(member, isMaster, status, faults) {
-  const role = isMaster ? "master" : member.role.replace(/primary|double_master/, "master, not in charge");
+function card(member, isPrimary, status, faults) {
+  const role = isPrimary ? "primary" : member.role.replace(/primary|double_master/, "primary, not in charge");
   const link = ({ source, state, lagRecords, progress }) =>
     tag("small", tone(flows(state)), `← ${source}: `, state === "streaming" ? `lag\u00a0${count(lagRecords)}` : state.replace("_", " "),
       flows(state) && progress && `, ${progress}`);
   const button = (fault) =>
     tag("button", { value: `${member.name}/${fault.toLowerCase()}`, "aria-label": `${fault} ${member.name}` }, fault);
-  return tag("div", { id: member.name, class: `card ${answers(member) ? (isMaster ? "master" : "") : "down"}` },
+  return tag("div", { id: member.name, class: `card ${answers(member) ? (isPrimary ? "primary" : "") : "down"}` },
     tag("b", {}, member.name),
     tag("p", tone(answers(member)), `${sign(answers(member))} ${role}`, member.node && ` on ${member.node}`),
     tag("small", {}, member.reason),
@@ -80,11 +80,11 @@ function card(member, isMaster, status, faults) {
 
 function group({ name, state, epoch, primary }, status, faults) {
   const members = status.members.filter((member) => member.slot === name);
-  const cards = (isMaster) =>
-    members.filter((member) => (member.name === primary) === isMaster).map((member) => card(member, isMaster, status, faults));
+  const cards = (isPrimary) =>
+    members.filter((member) => (member.name === primary) === isPrimary).map((member) => card(member, isPrimary, status, faults));
   return tag("section", { class: "group" },
-    tag("h3", {}, `${name === "hub" ? "Hub" : `Site ${name}`} · ${state} · epoch ${epoch}`),
-    tag("div", {}, primary ? cards(true) : tag("div", { class: "card down bad" }, "✕ no master")),
+    tag("h3", {}, `${name === "hub" ? "Hub" : `Group ${name}`} · ${state} · epoch ${epoch}`),
+    tag("div", {}, primary ? cards(true) : tag("div", { class: "card down bad" }, "✕ no primary")),
     tag("div", {}, cards(false)));
 }
 
@@ -134,11 +134,12 @@ function topology(status, faults) {
   show("lines", [...links.values(), ...abroad].map(line));
 }
 
-function state({ conditions, waitsFor }) {
+function state({ conditions, waitsFor }, mode) {
   const ready = conditions.find((condition) => condition.type === "Ready");
   const isReady = ready?.status === "True";
   return [
     tag("p", {}, tag("b", tone(isReady), isReady ? "✓ Ready. " : "✕ Not ready. "), ready?.message),
+    mode && tag("p", { id: "mode" }, mode),
     conditions.some((condition) => condition.reason === "FailoverPaused") && tag("p", tone(false), "✕ Failover is paused."),
     tag("ul", {}, waitsFor.map((what) => tag("li", {}, `Waiting for ${what}`))),
   ];
@@ -177,7 +178,7 @@ function shardId(cluster, name, resources) {
 
 function shard({ name, ready, address, partitions }, moves, id, chosen, latest) {
   const leaves = (number) => moves.some(({ partition }) => partition === number);
-  return tag("div", { id: `shard/${name}`, class: `card ${ready ? (id === chosen ? "master" : "") : "down"}` },
+  return tag("div", { id: `shard/${name}`, class: `card ${ready ? (id === chosen ? "primary" : "") : "down"}` },
     tag("a", id ? { href: `#${id}`, "aria-current": id === chosen } : {}, `${sign(ready)} ${name}`),
     tag("small", {}, `${address} · ${partitions.length} partition${partitions.length === 1 ? "" : "s"}`),
     tag("small", {}, latest ? `${count(latest.writes)} writes per second · ${bytes(latest.disk)} on disk` : ""),
@@ -269,7 +270,7 @@ async function refresh() {
   if (cluster && !isKnown) return;
   if (!isKnown) return `This operator does not manage ${chosen ?? "any resource"}. "kubectl tandem page" connects to the leading one.`;
 
-  const { status, failovers, samples, conflicts } = await (await call(`resources/${chosen}`)).json();
+  const { status, mode, failovers, samples, conflicts } = await (await call(`resources/${chosen}`)).json();
   const curves = [
     ["writes", "Writes per second", count],
     ["lag", "Largest lag, in records", count],
@@ -277,13 +278,13 @@ async function refresh() {
     ["disk", "Disk, largest instance", bytes],
   ];
   topology(status, faults);
-  show("state", state(status));
+  show("state", state(status, mode));
   show("services", status.services.map(({ name, address, targets }) =>
     tag("li", {}, tag("b", {}, name), ` ${address} → ${targets.join(", ") || "✕ no target"}`)));
   show("curves", samples.length && curves.map((one) => curve(one, samples, failovers)));
   show("conflicts", overruled(conflicts, chosen, faults));
   show("failovers", failovers.sort((a, b) => b.at - a.at).map(failover),
-    !failovers.length && `None so far.${faults ? " Press Kill on a master to see one." : ""}`);
+    !failovers.length && `None so far.${faults ? " Press Kill on a primary to see one." : ""}`);
 }
 
 byId("groups").addEventListener("click", async ({ target }) => {

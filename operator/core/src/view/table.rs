@@ -5,10 +5,12 @@ use std::fmt::Write as _;
 use tandem_api::instances::{GatewayStatus, GroupStatus, LinkSummary, MemberStatus};
 use tandem_api::{Condition, ConditionStatus, FleetStatus};
 
-const GROUP_HEAD: [&str; 5] = ["GROUP", "STATE", "MASTER", "LAG", "REASON"];
+use super::mode::describe_mode;
+
+const GROUP_HEAD: [&str; 5] = ["GROUP", "STATE", "PRIMARY", "LAG", "REASON"];
 const REMOTE_HEAD: [&str; 5] = ["REMOTE", "STATE", "WRITER", "LAG", "REASON"];
 const HEAD: [&str; 10] = [
-    "MEMBER", "SLOT", "ROLE", "ID", "EPOCH", "ADDRESS", "PID", "LAG", "LINKS", "REASON",
+    "MEMBER", "GROUP", "ROLE", "ID", "EPOCH", "ADDRESS", "PID", "LAG", "LINKS", "REASON",
 ];
 /// Index of the column that only the local runtime fills.
 const PID: usize = 6;
@@ -62,6 +64,9 @@ pub fn render(status: &FleetStatus) -> String {
     {
         let _ = writeln!(text, "restorable from {earliest} to {latest}");
     }
+    if let Some(mode) = describe_mode(status) {
+        let _ = writeln!(text, "{mode}");
+    }
     text.push_str(&conditions(&status.conditions));
     for group in status
         .groups
@@ -70,7 +75,7 @@ pub fn render(status: &FleetStatus) -> String {
     {
         let _ = writeln!(
             text,
-            "slot {} needs the operator to fail over: {}",
+            "group {} needs the operator to fail over: {}",
             group.name, group.elections_reason
         );
     }
@@ -83,7 +88,7 @@ pub fn render(status: &FleetStatus) -> String {
         let Some(last) = last else { continue };
         let _ = write!(
             text,
-            "{title}: slot {} {} -> {} ({}), epoch {}",
+            "{title}: group {} {} -> {} ({}), epoch {}",
             last.slot, last.from, last.to, last.cause, last.epoch
         );
         if let Some(ms) = last.outage_ms {
@@ -132,11 +137,15 @@ fn row(status: &FleetStatus, member: &MemberStatus) -> Vec<String> {
         .iter()
         .any(|service| service.name.ends_with("-rw") && service.targets.contains(&member.name));
     let mark = if serves_rw { "*" } else { "" };
+    let role = match member.role.as_str() {
+        "double_master" => "primary",
+        other => other,
+    };
     let links: Vec<String> = member.links.iter().map(link).collect();
     vec![
         format!("{}{mark}", member.name),
         member.slot.clone(),
-        member.role.clone(),
+        role.into(),
         member.server_id.to_string(),
         member.epoch.to_string(),
         member.address.clone(),
@@ -246,9 +255,9 @@ mod tests {
             ..FleetStatus::default()
         };
         let expected = "\
-MEMBER   SLOT  ROLE           ID  EPOCH  ADDRESS         LAG  LINKS  REASON
-dm-a-0*  a     double_master  1   2      127.0.0.1:7011  0
-dm-a-1   a     replica        1   2      127.0.0.1:7011  0
+MEMBER   GROUP  ROLE     ID  EPOCH  ADDRESS         LAG  LINKS  REASON
+dm-a-0*  a      primary  1   2      127.0.0.1:7011  0
+dm-a-1   a      replica  1   2      127.0.0.1:7011  0
 
 dm-rw        127.0.0.1:7000   -> dm-a-0
 dm-b                          -> none
@@ -257,7 +266,7 @@ waits for dm-b-0 (just started)
 ";
         assert_eq!(render(&status), expected);
         status.members[0].pid = Some(4711);
-        let local = "dm-a-0*  a     double_master  1   2      127.0.0.1:7011  4711  0";
+        let local = "dm-a-0*  a      primary  1   2      127.0.0.1:7011  4711  0";
         assert!(render(&status).contains(local), "{}", render(&status));
     }
 

@@ -240,7 +240,7 @@ impl Salvager {
                 return Ok(());
             }
             Ok(Progress::Foreign) => "it is empty, or has the data of another resource",
-            Ok(Progress::Unlinked) => "its server does not follow the master",
+            Ok(Progress::Unlinked) => "its server does not follow the primary",
             Ok(Progress::Waiting(why)) => why,
             Err(error) => error.as_str(),
         };
@@ -264,7 +264,7 @@ impl Salvager {
         let mut client = self.connect(&Address { host, port }).await?;
         let old = client.status().await?;
         let Some(group) = self.ask_group(desired, salvage).await else {
-            return Ok(Progress::Waiting("the master does not answer"));
+            return Ok(Progress::Waiting("the primary does not answer"));
         };
         let found = progress(&old, &group);
         // The maps are read after the statuses, so they show every move that has taken a partition out of those.
@@ -272,7 +272,7 @@ impl Salvager {
             let volume = client.shard_status().await?;
             let mut primary = self.connect(&group.address).await?;
             let Some(current) = primary.shard_status().await?.assignment else {
-                return Ok(Progress::Waiting("the master has no shard map"));
+                return Ok(Progress::Waiting("the primary has no shard map"));
             };
             if let Some(blocked) = blocked_by_move(&volume, &current) {
                 return Ok(blocked);
@@ -324,7 +324,7 @@ impl Salvager {
             .await?;
         let slot = &salvage.group.name;
         let message =
-            format!("slot {slot} has the last writes of {name}, which can be deleted now");
+            format!("group {slot} has the last writes of {name}, which can be deleted now");
         self.announcer
             .event(&Event::new(Reason::VolumeMerged, message));
         Ok(())

@@ -100,7 +100,7 @@ impl std::fmt::Display for Cause {
             Self::Leaving { why } | Self::Defect { why } => f.write_str(why),
             Self::Outdated { what } => write!(f, "to be replaced, changed: {what}"),
             Self::Surplus => f.write_str("the number of replicas was lowered"),
-            Self::Together { node } => write!(f, "several masters are on node {node}"),
+            Self::Together { node } => write!(f, "several primaries are on node {node}"),
         }
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec
     let ready = match missing {
         None => {
             let masters = if input.fleet.is_single() {
-                "The master accepts"
+                "The primary accepts"
             } else {
                 pair_or_more(input.fleet, "Both masters accept", "All masters accept")
             };
@@ -157,10 +157,10 @@ fn writable(input: &StatusInput<'_>) -> Condition {
         }
         some if has_target && some.len() < serving().count() => {
             let reason = pair_or_more(input.fleet, "OneMasterWrites", "SomeMastersWrite");
-            let others = pair_or_more(input.fleet, "the other slot does", "others do");
+            let others = pair_or_more(input.fleet, "the other group does", "others do");
             let each = some.iter().map(|(state, why)| {
                 let slot = &state.spec.name;
-                format!("Slot {slot} does not accept writes; {others}. {why}")
+                format!("Group {slot} does not accept writes; {others}. {why}")
             });
             let message = each.collect::<Vec<_>>().join(" ");
             condition(input, "Writable", yes, reason, message)
@@ -173,9 +173,9 @@ fn writable(input: &StatusInput<'_>) -> Condition {
             let is_lost =
                 |state: &&GroupState<'_>| matches!(state.decision.state, State::Lost { .. });
             let (reason, head) = match (refuses, slots.iter().all(is_lost)) {
-                (true, _) => ("WritesRefused", "No master accepts writes"),
-                (false, false) => ("Starting", "No master yet"),
-                (false, true) => ("NoMaster", "No master"),
+                (true, _) => ("WritesRefused", "No primary accepts writes"),
+                (false, false) => ("Starting", "No primary yet"),
+                (false, true) => ("NoMaster", "No primary"),
             };
             let found = troubles(input, &slots);
             let why = if found.is_empty() || refuses {
@@ -234,7 +234,7 @@ fn unrouted(input: &StatusInput<'_>) -> Option<Condition> {
         return None;
     }
     let message =
-        format!("{rw} has no target yet: the operator waits for a master to open its rw-port.");
+        format!("{rw} has no target yet: the operator waits for a primary to open its rw-port.");
     Some(condition(
         input,
         "Ready",
@@ -343,7 +343,7 @@ fn paired(input: &StatusInput<'_>) -> Condition {
             let source = input.fleet.groups.get(*source);
             let source = source.map(|source| other(input.fleet, source));
             missing.push(format!(
-                "Slot {} does not receive the writes of {}: {why}.",
+                "Group {} does not receive the writes of {}: {why}.",
                 state.spec.name,
                 source.unwrap_or_default()
             ));
@@ -375,7 +375,7 @@ fn in_sync(input: &StatusInput<'_>) -> Condition {
             if input.fleet.is_single() {
                 format!("{count} of {wanted} replicas are in sync. {why}")
             } else {
-                format!("Slot {slot} has {count} of {wanted} replicas. {why}")
+                format!("Group {slot} has {count} of {wanted} replicas. {why}")
             }
         })
         .collect();
@@ -404,7 +404,7 @@ fn not_following(input: &StatusInput<'_>, state: &GroupState<'_>) -> String {
         let why = why.or_else(|| why_incomplete(status?));
         let why = why.unwrap_or_else(|| match primary {
             Some(_) => "has not caught up yet".into(),
-            None => "has no master to follow".into(),
+            None => "has no primary to follow".into(),
         });
         format!("{name} {why}.")
     });
@@ -506,7 +506,7 @@ fn failover_blocked(input: &StatusInput<'_>) -> Condition {
         .collect();
     let message: Vec<String> = blocked
         .iter()
-        .map(|(group, blocked)| format!("Slot {}: {}.", group.spec.name, blocked.message))
+        .map(|(group, blocked)| format!("Group {}: {}.", group.spec.name, blocked.message))
         .collect();
     let status = ConditionStatus::of(!blocked.is_empty());
     let mut groups = input.groups.iter();

@@ -125,7 +125,7 @@ fn assess(
     observed: &Observed,
 ) -> LostVolume {
     let Some((primary, claim)) = intact_primary(fleet, group, observed).zip(group.claim) else {
-        return LostVolume::Needed("its slot has no intact master to refill it");
+        return LostVolume::Needed("its group has no intact primary to refill it");
     };
     if let Some(leader) = primary.leader() {
         // A majority that is cut off may have elected another primary. Its volumes count for as long as they exist.
@@ -180,12 +180,12 @@ fn why_full_volume_stays(
     observed: &Observed,
 ) -> Option<&'static str> {
     let Some(primary) = intact_primary(fleet, group, observed) else {
-        return Some("its slot has no intact master to refill it");
+        return Some("its group has no intact primary to refill it");
     };
     if is_nearly_full(primary) {
-        return Some("the volume of its master is nearly full too; raise spec.storage.size");
+        return Some("the volume of its primary is nearly full too; raise spec.storage.size");
     }
     let is_merged = primary.leader().is_some()
         || has_merged(primary, replica, group.spec.server_id, primary.epoch);
-    (!is_merged).then_some("its master has not merged its last writes yet")
+    (!is_merged).then_some("its primary has not merged its last writes yet")
 }

@@ -26,18 +26,18 @@ pub(super) fn health_problems(
         }
         let state = &group.decision.state;
         let Some(primary) = state.serving() else {
-            found.push(format!("slot {}: {}", group.spec.name, state.sentence()));
+            found.push(format!("group {}: {}", group.spec.name, state.sentence()));
             continue;
         };
         if group.decision.claim.is_some() || group.decision.disruptive.is_some() {
-            found.push(format!("slot {} is changing its master", group.spec.name));
+            found.push(format!("group {} is changing its primary", group.spec.name));
         }
         // A rollback must not take away the voters that have to store the end of the elections.
         if matches!(group.elections, Some(Elections::Ending(_))) {
-            found.push(format!("slot {} is ending its elections", group.spec.name));
+            found.push(format!("group {} is ending its elections", group.spec.name));
         }
         if let Some(why) = group.decision.awaits_voters {
-            found.push(format!("slot {}: {why}", group.spec.name));
+            found.push(format!("group {}: {why}", group.spec.name));
         }
         for name in group.instances.iter().filter(|name| Some(*name) != except) {
             if let Some(why) = instance_problem(fleet, group, name, primary, observed) {
@@ -53,7 +53,7 @@ pub(super) fn health_problems(
         });
         found.extend(silent.map(|source| {
             format!(
-                "slot {} does not receive the writes of {}",
+                "group {} does not receive the writes of {}",
                 group.spec.name,
                 phrases::other(fleet, source.spec)
             )

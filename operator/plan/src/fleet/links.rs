@@ -51,10 +51,10 @@ pub(super) fn plan_link(
 ) -> LinkPlan {
     let timing = &fleet.timing;
     let Some(writer) = receiver.decision.state.serving() else {
-        return LinkPlan::missing("it has no master");
+        return LinkPlan::missing("it has no primary");
     };
     let Some(peer) = source.decision.state.serving() else {
-        return LinkPlan::missing(format!("{} has no master", other(fleet, source.spec)));
+        return LinkPlan::missing(format!("{} has no primary", other(fleet, source.spec)));
     };
     if observed.fresh_status(writer, timing).is_none() || !observed.instances.contains_key(peer) {
         return LinkPlan::missing(format!("{writer} does not answer"));

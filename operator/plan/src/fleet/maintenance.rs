@@ -126,7 +126,7 @@ fn why_needed(
         } else {
             holder != name && of_holder.is_some()
         };
-        return is_replica.then_some("its master stops first");
+        return is_replica.then_some("its primary stops first");
     }
     match &group.decision.state {
         State::Serving { primary, .. } if primary == name => {
@@ -147,12 +147,12 @@ fn why_needed(
             let is_merged = of_holder
                 .is_some_and(|primary| has_merged(primary, status, group.spec.server_id, *epoch));
             (status.role.is_primary() || !is_merged)
-                .then_some("its master has not merged its last writes yet")
+                .then_some("its primary has not merged its last writes yet")
         }
         State::Opening { .. }
         | State::Assembling { .. }
         | State::Suspect { .. }
-        | State::Electing { .. } => Some("its slot may need its writes for a new master"),
+        | State::Electing { .. } => Some("its group may need its writes for a new primary"),
         State::Lost { .. } => None,
     }
 }

@@ -1,22 +1,22 @@
-//! Phrases that depend on the number of groups, such as "the other slot".
+//! Phrases that depend on the number of groups, such as "the other group".
 
 use super::specification::{Fleet, GroupSpec};
 
 /// Returns how a message about one group refers to this other group.
 pub(super) fn other(fleet: &Fleet, group: &GroupSpec) -> String {
     if is_pair(fleet) {
-        "the other slot".into()
+        "the other group".into()
     } else {
-        format!("slot {}", group.name)
+        format!("group {}", group.name)
     }
 }
 
 /// Returns how a message refers to any other group.
 pub(super) fn another(fleet: &Fleet) -> &'static str {
     if is_pair(fleet) {
-        "the other slot"
+        "the other group"
     } else {
-        "another slot"
+        "another group"
     }
 }
 

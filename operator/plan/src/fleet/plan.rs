@@ -313,7 +313,7 @@ fn claim_event(
         return Some(Event::new(Reason::VotersChanged, message));
     }
     let message = format!(
-        "{} is the master of slot {} now: it was promoted by hand (epoch {})",
+        "{} is the primary of group {} now: it was promoted by hand (epoch {})",
         claim.claim.instance, state.spec.name, claim.claim.epoch
     );
     Some(Event::new(Reason::PrimaryResumes, message))

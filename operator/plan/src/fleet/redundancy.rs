@@ -49,6 +49,6 @@ fn too_few_replicas(fleet: &Fleet, group: &GroupState<'_>) -> Option<Weakness> {
         return None;
     }
     let slot = &group.spec.name;
-    let message = format!("Slot {slot} stops if one of its instances fails. Add a replica.");
+    let message = format!("Group {slot} stops if one of its instances fails. Add a replica.");
     Some(("TooFewReplicas", message))
 }

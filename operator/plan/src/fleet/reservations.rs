@@ -23,7 +23,7 @@ pub(super) fn lost_reservations(
         let is_owner =
             |group: &&GroupState<'_>| one.owner == format!("member:{}", group.spec.server_id);
         let what = match groups.iter().find(is_owner) {
-            Some(group) => format!("the return of slot {}", group.spec.name),
+            Some(group) => format!("the return of group {}", group.spec.name),
             None => format!("the return of {}", one.owner),
         };
         let why =

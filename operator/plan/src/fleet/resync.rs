@@ -32,7 +32,7 @@ pub(super) fn resync(
     };
     let state = &group.decision.state;
     let (Some(primary), Some(epoch)) = (state.serving(), state.epoch()) else {
-        return refuse(format!("slot {}: {state}", group.spec.name));
+        return refuse(format!("group {}: {state}", group.spec.name));
     };
     let Some(status) = observed.fresh_status(name, clock.timing) else {
         return refuse(format!("{name} does not answer"));
@@ -45,10 +45,10 @@ pub(super) fn resync(
         };
         let mut first = others().filter(lost_place).chain(others());
         let Some(peer) = first.find_map(|other| other.decision.state.serving()) else {
-            let each =
-                others().map(|other| format!("slot {}: {}", other.spec.name, other.decision.state));
+            let each = others()
+                .map(|other| format!("group {}: {}", other.spec.name, other.decision.state));
             return refuse(format!(
-                "{name} is the primary of slot {}, and there is no other writer whose state it \
+                "{name} is the primary of group {}, and there is no other writer whose state it \
                  could take: {}",
                 group.spec.name,
                 each.collect::<Vec<_>>().join("; ")

@@ -241,7 +241,7 @@ fn plan_removals(
         let missing = group.instances.iter().find(|name| !is_merged(name));
         let why = match (state.serving(), missing) {
             (None, _) => state.sentence(),
-            (_, Some(name)) => format!("its master has not merged the writes of {name} yet"),
+            (_, Some(name)) => format!("its primary has not merged the writes of {name} yet"),
             // They would replace the master that the hub demotes.
             _ if matches!(group.elections, Some(Elections::Ending(_))) => {
                 "its voters end their elections first".into()

@@ -155,7 +155,7 @@ fn fault(fleet: &Fleet, seen: &InstanceObservation) -> Option<String> {
     }
     let contacts_ms = status.links.iter().filter_map(|it| it.last_contact_ms);
     if contacts_ms.min().unwrap_or(status.uptime_ms) >= UNLINKED_MS_MAX {
-        return Some("cannot reach its master".into());
+        return Some("cannot reach its primary".into());
     }
     let failed = status.poisoned.then_some("has a failed disk");
     failed.or(defect(status)).map(String::from)

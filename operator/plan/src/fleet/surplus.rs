@@ -48,7 +48,7 @@ fn why_needed(
     seen: &InstanceObservation,
     observed: &Observed,
 ) -> Option<&'static str> {
-    const HAS_WRITES: &str = "its slot has not received all of its writes yet";
+    const HAS_WRITES: &str = "its group has not received all of its writes yet";
     let electorate = group.claim.and_then(|claim| claim.electorate.as_ref());
     if electorate.is_some_and(|it| it.seats.contains_key(name) || !it.earlier.is_empty()) {
         return Some("the other voters do not have a majority without it yet");

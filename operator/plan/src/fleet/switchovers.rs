@@ -165,16 +165,16 @@ fn plan_requested_switchover(
     {
         let other = phrases::another(fleet);
         return Err(format!(
-            "{other} is changing its master; try again in a moment"
+            "{other} is changing its primary; try again in a moment"
         ));
     }
     let mut all = groups.iter().enumerate();
     let found = all.find(|(_, state)| state.spec.name == *group);
     let (index, state) = found.ok_or_else(|| no_such_slot(groups, group))?;
     if let Some(to) = to.filter(|to| !state.participants.contains(*to)) {
-        return Err(format!("slot {group} has no instance {to}"));
+        return Err(format!("group {group} has no instance {to}"));
     }
-    let claim = state.claim.ok_or("the slot has no master yet")?;
+    let claim = state.claim.ok_or("the group has no primary yet")?;
     if state.decision.state.serving().is_some() && state.decision.failover.is_some() {
         // This plan records an election. The next one knows the master.
         return Ok(SwitchoverOutcome {
@@ -184,7 +184,7 @@ fn plan_requested_switchover(
     }
     if to == Some(&claim.instance) {
         return Ok(SwitchoverOutcome::done(format!(
-            "{} is already the master (epoch {})",
+            "{} is already the primary (epoch {})",
             claim.instance, claim.epoch
         )));
     }
@@ -192,7 +192,7 @@ fn plan_requested_switchover(
     let is_lost = matches!(state.decision.state, State::Lost { .. });
     if to.is_none() && age_ms < ANSWERED_MS && claim.epoch > Epoch::FIRST && !is_lost {
         return Ok(SwitchoverOutcome::done(format!(
-            "{} became the master {age_ms} ms ago (epoch {})",
+            "{} became the primary {age_ms} ms ago (epoch {})",
             claim.instance, claim.epoch
         )));
     }
@@ -208,7 +208,10 @@ fn plan_requested_switchover(
         State::Assembling { .. } | State::Opening { .. } => false,
     };
     if !is_allowed {
-        return Err(format!("slot {group}: {}", state.decision.state.sentence()));
+        return Err(format!(
+            "group {group}: {}",
+            state.decision.state.sentence()
+        ));
     }
     let mut switchover = candidates(groups, index, Cause::Requested, is_forced, observed, clock);
     switchover
@@ -270,7 +273,7 @@ fn no_such_slot(groups: &[GroupState<'_>], wanted: &GroupName) -> String {
         Some((last, others)) => format!("{} or {last}", others.join(", ")),
         None => String::new(),
     };
-    format!("there is no slot {wanted}; use {names}")
+    format!("there is no group {wanted}; use {names}")
 }
 
 /// Free space that is enough for a new primary on a volume of any size.
@@ -328,7 +331,7 @@ fn candidates(
         let refused = if placement.is_some_and(|placement| placement.fenced) {
             Some("is fenced".to_string())
         } else if !is_forced && !group.decision.followers.contains(name) {
-            Some("has not caught up with the master".to_string())
+            Some("has not caught up with the primary".to_string())
         } else if let Some(defect) = observed
             .fresh_status(name, clock.timing)
             .and_then(|status| defect(status).or_else(|| lacks_room(status, &wanted.cause)))
@@ -405,10 +408,10 @@ fn plan_step_down(
             )
     });
     let next = if awaits_turn(fleet, groups, index, observed, clock.now_ms) {
-        let why = format!("{} changes its master first", phrases::another(fleet));
+        let why = format!("{} changes its primary first", phrases::another(fleet));
         StepDownAction::KeepClients(Waiting::new(what, why))
     } else if is_elsewhere || state.decision.disruptive.is_some() {
-        let why = format!("{} is changing its master", phrases::another(fleet));
+        let why = format!("{} is changing its primary", phrases::another(fleet));
         StepDownAction::Wait(Waiting::new(what, why))
     } else {
         let wanted = candidates(groups, index, cause.clone(), false, observed, clock);

@@ -273,7 +273,7 @@ fn await_election(
     };
     Some(Decision::waiting(
         state,
-        "the voters to elect a master",
+        "the voters to elect a primary",
         why,
     ))
 }
@@ -287,11 +287,11 @@ fn no_election(roll: &Roll<'_>) -> Decision {
         reasons.push("their logs say why".into());
     }
     let why = format!(
-        "the voters elect no master ({}); check that they reach each other's link ports, or run `kubectl tandem failover`",
+        "the voters elect no primary ({}); check that they reach each other's link ports, or run `kubectl tandem failover`",
         reasons.join("; ")
     );
     let lost = State::Lost { why: why.clone() };
-    let mut decision = Decision::waiting(lost, "the voters to elect a master", reasons.join("; "));
+    let mut decision = Decision::waiting(lost, "the voters to elect a primary", reasons.join("; "));
     decision.blocked = Some(Blocked::new(NO_ELECTION, why));
     decision
 }

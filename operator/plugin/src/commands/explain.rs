@@ -74,7 +74,7 @@ pub(crate) fn render(snapshot: &Snapshot) -> String {
         (None, Some(summary)) => {
             let _ = writeln!(
                 text,
-                "\nLAST FAILOVER  slot {}: {} ({}) -> {}, epoch {}; its report ({}) was deleted",
+                "\nLAST FAILOVER  group {}: {} ({}) -> {}, epoch {}; its report ({}) was deleted",
                 summary.slot,
                 summary.from,
                 summary.cause,
@@ -143,12 +143,12 @@ fn outlook(text: &mut String, snapshot: &Snapshot, slot: &str) {
         .collect();
     let claim = snapshot.claim(slot);
     let owner = claim.map(|claim| claim.instance.as_str());
-    let _ = write!(text, "\nSLOT {slot}  ");
+    let _ = write!(text, "\nGROUP {slot}  ");
     match claim {
         Some(claim) => {
-            let _ = writeln!(text, "master {}, epoch {}", claim.instance, claim.epoch);
+            let _ = writeln!(text, "primary {}, epoch {}", claim.instance, claim.epoch);
         }
-        None => text.push_str("no master yet\n"),
+        None => text.push_str("no primary yet\n"),
     }
     if let Some(line) = in_terms_of_pika(snapshot, slot) {
         let _ = writeln!(text, "  {line}");
@@ -184,27 +184,27 @@ fn outlook(text: &mut String, snapshot: &Snapshot, slot: &str) {
     let elects = groups.any(|it| it.name == slot && it.elections == "Automatic");
     match could {
         Some(_) if elects && !lacks_majority => {
-            text.push_str("  if the master failed now: the voters would elect another one\n");
+            text.push_str("  if the primary failed now: the voters would elect another one\n");
         }
         _ if snapshot.pause || blocked.is_some_and(|it| it.reason == "FailoverPaused") => {
-            text.push_str("  if the master failed now: no replica would be promoted, because failover is paused\n");
+            text.push_str("  if the primary failed now: no replica would be promoted, because failover is paused\n");
         }
         Some(_) if lacks_majority => text.push_str(
-            "  if the master failed now: no majority would be left; writes would wait for another instance\n",
+            "  if the primary failed now: no majority would be left; writes would wait for another instance\n",
         ),
         Some(member) => {
             let _ = writeln!(
                 text,
-                "  if the master failed now: {} would be promoted, {} records behind",
+                "  if the primary failed now: {} would be promoted, {} records behind",
                 member.name, member.lag_records
             );
         }
         None if snapshot.status.groups.len() == 1 => text.push_str(
-            "  if the master failed now: no replica could be promoted; clients would wait for its \
+            "  if the primary failed now: no replica could be promoted; clients would wait for its \
              instance or volume\n",
         ),
         None => text.push_str(
-            "  if the master failed now: no replica could be promoted; -rw would route to another slot, \
+            "  if the primary failed now: no replica could be promoted; -rw would route to another group, \
              and this one would wait for its instance or volume\n",
         ),
     }
@@ -220,10 +220,10 @@ fn in_terms_of_pika(snapshot: &Snapshot, slot: &str) -> Option<&'static str> {
         last.is_some_and(|last| last.slot == slot && !last.from.is_empty() && last.from != last.to);
     match group.state.as_str() {
         "Joining" => Some("it joins with the data of the hub (`copy` in pika_hub)"),
-        "Syncing" => Some("its master is being repaired by a full resync (`slaveof` in Pika)"),
-        "LostPlace" => Some("its master needs a full resync (`slaveof` in Pika)"),
+        "Syncing" => Some("its primary is being repaired by a full resync (`slaveof` in Pika)"),
+        "LostPlace" => Some("its primary needs a full resync (`slaveof` in Pika)"),
         _ if is_member && was_replaced => {
-            Some("its master was replaced and the server id kept (`transfer` in pika_hub)")
+            Some("its primary was replaced and the server id kept (`transfer` in pika_hub)")
         }
         _ => None,
     }
@@ -276,7 +276,7 @@ fn failover(text: &mut String, title: &str, report: &FailoverReport) {
             );
         }
     }
-    text.push_str("  milliseconds since the last answer of the old master\n");
+    text.push_str("  milliseconds since the last answer of the old primary\n");
     for time in &report.phases {
         let _ = writeln!(text, "    {:<14} {:>7}", time.phase.as_str(), time.ms);
     }

@@ -150,7 +150,7 @@ fn warn_of_missing_acks(object: &Resource, slot: &str, fenced: &[&str]) {
     if left <= object.spec.sync.durable_acks.into() || (is_quorum && 2 * left <= members().count())
     {
         view::complain(&format!(
-            "warning: slot {slot} has too few instances left to accept writes\n"
+            "warning: group {slot} has too few instances left to accept writes\n"
         ));
     }
 }

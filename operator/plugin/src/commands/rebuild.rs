@@ -47,7 +47,7 @@ pub(crate) async fn run(cluster: &Cluster, target: &OfInstance, force: bool) -> 
         {
             return Err(may_lose(
                 instance,
-                "the new master was not seen to merge its last writes",
+                "the new primary was not seen to merge its last writes",
             ));
         }
         delete_volume(cluster, target, volume_of(&snapshot.status, instance)).await
@@ -113,14 +113,14 @@ fn check_copy(status: &FleetStatus, instance: &InstanceName, force: bool) -> Res
     if !force && copies.iter().all(|one| one.slot != instance.group()) {
         return Err(may_lose(
             instance,
-            "no other instance of its slot is in service",
+            "no other instance of its group is in service",
         ));
     }
     let is_intact = |one: &&MemberStatus| one.slot == instance.group() && one.eligible;
     if !force && !copies.iter().any(is_intact) {
         return Err(may_lose(
             instance,
-            "no other instance of its slot reports complete and undamaged data",
+            "no other instance of its group reports complete and undamaged data",
         ));
     }
     Ok(())

@@ -31,7 +31,7 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REFUSAL_GRACE: Duration = Duration::from_secs(3);
 /// The operator takes a recent change of master for the answer, so that it never serves one request twice.
 const TOO_SOON: &str =
-    "the master had just changed; repeat the request in ten seconds, or name a replica with --to";
+    "the primary had just changed; repeat the request in ten seconds, or name a replica with --to";
 
 /// A user request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl Stage {
         match self {
             Self::Asked => "the operator is processing the request",
             Self::Taken => "the operator has accepted the request",
-            Self::Served => "the new master accepts clients",
+            Self::Served => "the new primary accepts clients",
             Self::Restored => "all instances are replicating again",
         }
     }
@@ -114,7 +114,7 @@ fn only_slot(object: &Resource) -> Result<GroupName, Error> {
     only.and_then(|slot| GroupName::parse(slot).ok())
         .ok_or_else(|| {
             let remedy = format!("name one after the resource: {}", slots.join(", "));
-            Error::invalid("the resource has several slots", remedy)
+            Error::invalid("the resource has several groups", remedy)
         })
 }
 
@@ -261,7 +261,7 @@ fn check(action: &Action, object: &Resource) -> Result<(), Error> {
     let groups = status.group_names();
     if let Some(slot) = slot.filter(|slot| !groups.contains(slot)) {
         return invalid(
-            format!("there is no slot `{slot}`"),
+            format!("there is no group `{slot}`"),
             &format!("there are {}", groups.join(", ")),
         );
     }
@@ -269,7 +269,7 @@ fn check(action: &Action, object: &Resource) -> Result<(), Error> {
         known(target, slot, &object.spec, status)?;
         if slot.is_some() && status.member(target).is_some_and(|member| member.writable) {
             return invalid(
-                format!("`{target}` is already the master of its slot"),
+                format!("`{target}` is already the primary of its group"),
                 "choose a replica, or omit `--to`",
             );
         }
@@ -293,9 +293,9 @@ pub(crate) fn known(
     if of_slot.contains(&target) {
         return Ok(());
     }
-    let in_slot = slot.map_or_else(String::new, |slot| format!(" in slot {slot}"));
+    let in_slot = slot.map_or_else(String::new, |slot| format!(" in group {slot}"));
     let replicas = spec.replicas_per_master;
-    let replicas = replicas.map(|number| format!(" ({number} replicas per master)"));
+    let replicas = replicas.map(|number| format!(" ({number} replicas per group)"));
     Err(Error::invalid(
         format!("there is no instance `{target}`{in_slot}"),
         format!(
@@ -396,7 +396,7 @@ fn ending(action: &Action, snapshot: &Snapshot) -> String {
         .map_or("no instance", |claim| claim.instance.as_str());
     match report {
         Some(report) => format!("done: {}\n", report.headline()),
-        None => format!("done: {writer} is the master of slot {slot}\n"),
+        None => format!("done: {writer} is the primary of group {slot}\n"),
     }
 }
 

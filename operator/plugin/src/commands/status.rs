@@ -58,7 +58,7 @@ fn render(snapshot: &Snapshot) -> String {
     for claim in &snapshot.claims {
         let _ = writeln!(
             text,
-            "slot {}: claimed by {}, epoch {}",
+            "group {}: claimed by {}, epoch {}",
             claim.slot, claim.instance, claim.epoch
         );
     }
@@ -108,7 +108,7 @@ mod tests {
         assert!(text.starts_with(head), "{text}");
         assert!(text.contains("demo-a-0"), "{text}");
         assert!(
-            text.ends_with("slot a: claimed by demo-a-0, epoch 2\n"),
+            text.ends_with("group a: claimed by demo-a-0, epoch 2\n"),
             "{text}"
         );
     }

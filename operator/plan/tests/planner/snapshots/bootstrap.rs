@@ -41,7 +41,7 @@ fn a_slot_waits_for_instances_that_may_have_newer_data() {
         service dm-b -> none
         service dm-ro -> none
         service dm-rw -> none
-        event Normal FirstPrimary: dm-b-0 is the first master of slot b, epoch 1.
+        event Normal FirstPrimary: dm-b-0 is the first primary of group b, epoch 1.
         waits for the first answer of dm-a-1 (it may hold the newest data)
         requeue after 250 ms
     "#]].assert_eq(&text_of(
@@ -72,8 +72,8 @@ fn the_wait_for_an_instance_that_never_answers_is_bounded() {
         service dm-b -> none
         service dm-ro -> none
         service dm-rw -> none
-        event Normal FirstPrimary: dm-a-1 is the first master of slot a, epoch 2.
-        event Normal FirstPrimary: dm-b-0 is the first master of slot b, epoch 1.
+        event Normal FirstPrimary: dm-a-1 is the first primary of group a, epoch 2.
+        event Normal FirstPrimary: dm-b-0 is the first primary of group b, epoch 1.
         requeue after 1000 ms
     "#]].assert_eq(&text_of(
         "
@@ -93,7 +93,7 @@ fn after_a_full_restart_the_instance_with_most_data_is_promoted_under_a_new_epoc
         group a: opening dm-a-1 epoch 4
           claim epoch 3 => 4 dm-a-1
           candidate dm-a-1 own 100 total 110 chosen
-          candidate dm-a-0 own 90 total 100 not chosen: holds 90 records of its slot, dm-a-1 100
+          candidate dm-a-0 own 90 total 100 not chosen: holds 90 records of its group, dm-a-1 100
           step! promote dm-a-1 epoch 4 collecting from dm-a-0
         group b: opening dm-b-1 epoch 8
           claim epoch 7 => 8 dm-b-1
@@ -104,8 +104,8 @@ fn after_a_full_restart_the_instance_with_most_data_is_promoted_under_a_new_epoc
         service dm-b -> none
         service dm-ro -> none
         service dm-rw -> none
-        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 4. Cause: restarted. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
-        event Normal PrimaryResumes: dm-b-1 is the master of slot b again, epoch 8. Cause: restarted.
+        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the primary of group a, epoch 4. Cause: restarted. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
+        event Normal PrimaryResumes: dm-b-1 is the primary of group b again, epoch 8. Cause: restarted.
         requeue after 1000 ms
     "#]].assert_eq(&text_of(
         "

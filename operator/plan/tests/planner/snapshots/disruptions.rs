@@ -149,12 +149,12 @@ fn a_switchover_does_not_wait_for_clients_that_no_other_master_can_take() {
 #[test]
 fn a_request_that_cannot_be_done_is_refused_with_the_reason() {
     let cases = [
-        ("{kind: switchover, text: c}", "there is no slot c"),
+        ("{kind: switchover, text: c}", "there is no group c"),
         (
             "{kind: switchover, text: a=dm-b-1}",
             "has no instance dm-b-1",
         ),
-        ("{kind: failover, text: ''}", "use <slot>"),
+        ("{kind: failover, text: ''}", "use <group>"),
         (
             "{kind: resync, text: dm-a-4}",
             "there is no instance dm-a-4",
@@ -219,7 +219,7 @@ fn two_healthy_primaries_on_one_node_are_separated_after_the_spread_delay() {
     let cause = plan.groups[1].failover.as_ref().map(|start| &start.cause);
     assert_eq!(
         cause.and_then(Option::as_ref).map(ToString::to_string),
-        Some("several masters are on node n1".to_string())
+        Some("several primaries are on node n1".to_string())
     );
     // If its replica is on the same node, the primary of slot a moves instead.
     let other = world(&after(60_000), [ON_1, ON_2, ON_1, ON_1]);

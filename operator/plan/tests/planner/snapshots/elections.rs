@@ -306,9 +306,9 @@ fn a_returning_operator_reports_each_election_with_its_own_outage() {
     assert_eq!(
         lines,
         [
-            "10000 sm-a-1 replaces sm-a-0 as the master of slot a, epoch 2. Cause: cut off from most of its voters. \
+            "10000 sm-a-1 replaces sm-a-0 as the primary of group a, epoch 2. Cause: cut off from most of its voters. \
              The voters elected it after 700 ms without writes.",
-            "40000 sm-a-2 replaces sm-a-1 as the master of slot a, epoch 3. Cause: process ended: it refuses \
+            "40000 sm-a-2 replaces sm-a-1 as the primary of group a, epoch 3. Cause: process ended: it refuses \
              connections. The voters elected it after 700 ms without writes."
         ]
     );

@@ -36,7 +36,7 @@ fn an_exit_moves_rw_to_the_peer_and_promotes_the_replica_in_one_plan() {
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
-        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 2. Cause: process ended: killed (signal 9). 2 records and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
+        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the primary of group a, epoch 2. Cause: process ended: killed (signal 9). 2 records and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
@@ -88,7 +88,7 @@ fn the_replica_with_most_records_of_its_group_wins_and_rejections_are_explained(
           claim epoch 4 => 5 dm-a-2
           witness operator: no contact for 3 ms
           candidate dm-a-2 own 99 total 109 chosen
-          candidate dm-a-1 own 98 total 158 not chosen: holds 98 records of its slot, dm-a-2 99
+          candidate dm-a-1 own 98 total 158 not chosen: holds 98 records of its group, dm-a-2 99
           candidate dm-a-3 own 100 total 150 not chosen: has incomplete data: holes
           candidate dm-a-0 own 100 total 150 not chosen: process ended: killed (signal 9)
           step! promote dm-a-2 epoch 5 collecting from dm-a-1 dm-a-3
@@ -98,7 +98,7 @@ fn the_replica_with_most_records_of_its_group_wins_and_rejections_are_explained(
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1 dm-b-2 dm-b-3
         service dm-rw -> dm-b-0
-        event Warning FailoverStarted: dm-a-2 replaces dm-a-0 as the master of slot a, epoch 5. Cause: process ended: killed (signal 9). 1 record and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
+        event Warning FailoverStarted: dm-a-2 replaces dm-a-0 as the primary of group a, epoch 5. Cause: process ended: killed (signal 9). 1 record and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         requeue after 1000 ms
@@ -125,7 +125,7 @@ instances:
 #[test]
 fn a_replica_that_is_empty_or_has_priority_zero_is_not_promoted() {
     expect![[r#"
-        group a: lost: dm-a-0 is lost (process ended: killed (signal 9)), and no replica can be promoted: dm-a-2 has replica-priority 0, which is never promoted; dm-a-1 is empty, while 100 records of its slot are known
+        group a: lost: dm-a-0 is lost (process ended: killed (signal 9)), and no replica can be promoted: dm-a-2 has replica-priority 0, which is never promoted; dm-a-1 is empty, while 100 records of its group are known
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
         service dm-a -> none
@@ -134,7 +134,7 @@ fn a_replica_that_is_empty_or_has_priority_zero_is_not_promoted() {
         service dm-rw -> dm-b-0
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
-        waits for an instance that can be promoted (dm-a-0 is lost (process ended: killed (signal 9)), and no replica can be promoted: dm-a-2 has replica-priority 0, which is never promoted; dm-a-1 is empty, while 100 records of its slot are known)
+        waits for an instance that can be promoted (dm-a-0 is lost (process ended: killed (signal 9)), and no replica can be promoted: dm-a-2 has replica-priority 0, which is never promoted; dm-a-1 is empty, while 100 records of its group are known)
         requeue after 250 ms
     "#]].assert_eq(&text_of(
         "
@@ -169,7 +169,7 @@ fn a_failed_fsync_causes_a_failover_without_a_vote() {
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
-        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 2. Cause: disk failed. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
+        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the primary of group a, epoch 2. Cause: disk failed. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         requeue after 1000 ms
@@ -286,14 +286,14 @@ fn a_primary_whose_disk_is_new_does_not_get_its_epoch_again() {
         group a: opening dm-a-1 epoch 2
           claim epoch 1 => 2 dm-a-1
           candidate dm-a-1 own 100 total 100 chosen
-          candidate dm-a-0 own 0 total 0 not chosen: is empty, while 100 records of its slot are known
+          candidate dm-a-0 own 0 total 0 not chosen: is empty, while 100 records of its group are known
           step! promote dm-a-1 epoch 2
         group b: serving dm-b-0 epoch 1
         service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
-        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 2. Cause: restarted. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
+        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the primary of group a, epoch 2. Cause: restarted. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         requeue after 1000 ms
     "#]].assert_eq(&text_of(
         "
@@ -322,7 +322,7 @@ fn a_group_with_only_new_disks_gets_a_primary_although_only_its_peer_has_data() 
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-0
         service dm-rw -> dm-b-0
-        event Normal PrimaryResumes: dm-a-0 is the master of slot a again, epoch 2. Cause: restarted.
+        event Normal PrimaryResumes: dm-a-0 is the primary of group a again, epoch 2. Cause: restarted.
         requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(

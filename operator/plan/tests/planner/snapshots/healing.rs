@@ -235,7 +235,7 @@ instances:
 fn a_salvage_ends_when_two_instances_have_the_writes_of_the_volume() {
     let former = "role: waiting, epoch: 1";
     let linked = "role: replica, epoch: 2, follows: sm-a-0";
-    let unfetched = "the master has not fetched its writes; the master's log says why";
+    let unfetched = "the primary has not fetched its writes; the primary's log says why";
     for (old, [primary, replica], expected) in [
         (former, [8, 8], Progress::Unlinked),
         ("role: primary, epoch: 1", [9, 9], Progress::Unlinked),

@@ -50,7 +50,7 @@ fn an_image_that_cannot_be_pulled_is_named_with_all_that_need_it() {
     ));
     assert_eq!(
         ready(&plan),
-        "ImageNotPulled: No master yet: image tandem:9.9.9 cannot be pulled (dm-a-0, dm-b-0). Correct \
+        "ImageNotPulled: No primary yet: image tandem:9.9.9 cannot be pulled (dm-a-0, dm-b-0). Correct \
          spec.image."
     );
     assert_eq!(
@@ -66,7 +66,7 @@ fn a_replica_that_cannot_be_scheduled_says_why() {
     );
     assert_eq!(
         ready(&plan),
-        "Unschedulable: Slot a has 0 of 1 replicas. dm-a-1 cannot be scheduled: its volume is bound to \
+        "Unschedulable: Group a has 0 of 1 replicas. dm-a-1 cannot be scheduled: its volume is bound to \
          node1. Free resources on a suitable node, or restore the node of its volume."
     );
 }
@@ -81,7 +81,7 @@ fn an_instance_that_is_killed_at_its_memory_limit_is_reported_and_not_started() 
     assert_eq!(
         ready(&plan),
         format!(
-            "OutOfMemory: Slot a has 0 of 1 replicas. dm-a-1 {why}. Raise spec.resources.limits.memory."
+            "OutOfMemory: Group a has 0 of 1 replicas. dm-a-1 {why}. Raise spec.resources.limits.memory."
         )
     );
     assert_eq!(
@@ -96,12 +96,12 @@ fn a_missing_replica_without_a_pod_problem_is_described_by_its_state() {
     let silent = with_replica("role: replica, epoch: 1, follows: dm-a-0, age: 9000, missed: 9");
     assert_eq!(
         ready(&silent),
-        "ReplicasMissing: Slot a has 0 of 1 replicas. dm-a-1 does not answer."
+        "ReplicasMissing: Group a has 0 of 1 replicas. dm-a-1 does not answer."
     );
     let behind = with_replica("role: replica, epoch: 1, follows: dm-a-0, link: full_resync");
     assert_eq!(
         ready(&behind),
-        "ReplicasMissing: Slot a has 0 of 1 replicas. dm-a-1 has not caught up yet."
+        "ReplicasMissing: Group a has 0 of 1 replicas. dm-a-1 has not caught up yet."
     );
     let well = with_replica("role: replica, epoch: 1, follows: dm-a-0");
     assert_eq!(

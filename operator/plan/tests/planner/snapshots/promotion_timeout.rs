@@ -55,7 +55,7 @@ fn after_a_promotion_timeout_the_claim_goes_to_the_next_best_candidate() {
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1 dm-b-2
         service dm-rw -> dm-b-0
-        event Warning ClaimPassedOn: dm-a-2 replaces dm-a-0 as the master of slot a, epoch 4. Cause: dm-a-1 was not promoted within 5200 ms. 3 records and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
+        event Warning ClaimPassedOn: dm-a-2 replaces dm-a-0 as the primary of group a, epoch 4. Cause: dm-a-1 was not promoted within 5200 ms. 3 records and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         requeue after 1000 ms
@@ -71,7 +71,7 @@ fn after_a_promotion_timeout_the_claim_returns_to_a_running_old_primary() {
     assert_eq!(start.kind, FailoverKind::Resume);
     assert_eq!(start.loss.known_missing_records, 0);
     let events: Vec<String> = plan.events.iter().map(ToString::to_string).collect();
-    let wanted = "Warning ClaimPassedOn: dm-a-0 is the master of slot a again, epoch 4. Cause: dm-a-1 was \
+    let wanted = "Warning ClaimPassedOn: dm-a-0 is the primary of group a again, epoch 4. Cause: dm-a-1 was \
                   not promoted within 5200 ms.";
     assert_eq!(events, [wanted]);
 }

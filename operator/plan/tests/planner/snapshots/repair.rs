@@ -93,7 +93,7 @@ fn a_primary_that_was_promoted_by_hand_is_adopted() {
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-a-1
-        event Normal PrimaryResumes: dm-a-1 is the master of slot a now: it was promoted by hand (epoch 2)
+        event Normal PrimaryResumes: dm-a-1 is the primary of group a now: it was promoted by hand (epoch 2)
         event Normal SlotSwitched: dm-a now routes to dm-a-1 instead of dm-a-0
         event Normal WriterSwitched: dm-rw now routes to dm-a-1 instead of dm-a-0
         event Normal PeerFormed: dm-a-1 replicates from dm-b-0
@@ -176,7 +176,7 @@ fn a_scale_down_stops_replicas_and_switches_over_from_a_surplus_primary() {
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
-        event Normal SwitchoverStarted: Switchover of slot a from dm-a-1 to dm-a-0, epoch 3. Cause: the number of replicas was lowered.
+        event Normal SwitchoverStarted: Switchover of group a from dm-a-1 to dm-a-0, epoch 3. Cause: the number of replicas was lowered.
         event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-1
         event Normal InstanceStopped: dm-b-1 is removed; its volume is kept
         requeue after 1000 ms
@@ -213,7 +213,7 @@ instances:
 ",
     );
     assert!(
-        text.contains("the return of slot b (dm-a-0 no longer keeps log for it"),
+        text.contains("the return of group b (dm-a-0 no longer keeps log for it"),
         "{text}"
     );
 }

@@ -67,7 +67,7 @@ fn a_harmful_or_redundant_resync_is_not_started_and_the_reply_says_why() {
                     ", not_eligible: holes",
                 ],
             ),
-            "refused: dm-a-0 is the primary of slot a, and there is no other writer",
+            "refused: dm-a-0 is the primary of group a, and there is no other writer",
         ),
         (
             asked(

@@ -119,7 +119,7 @@ fn a_healthy_resource_has_no_service_of_a_slot_and_no_condition_about_other_mast
     assert!(
         conditions[0]
             .message
-            .starts_with("The master accepts writes")
+            .starts_with("The primary accepts writes")
     );
     assert_eq!(plan.status.replicas, 2);
 }
@@ -152,7 +152,7 @@ fn the_report_of_a_failover_needs_no_slot_and_no_other_master() {
     let served = [Phase::Promoted, Phase::RwSwitched, Phase::SlotSwitched];
     report.advance(&served, 1100);
     assert!(report.is_served() && !report.closed);
-    assert!(!report.headline().contains("Service of the slot"));
+    assert!(!report.headline().contains("Service of the group"));
     report.advance(
         &[Phase::RwSwitched, Phase::Repointed, Phase::TailTaken],
         1200,

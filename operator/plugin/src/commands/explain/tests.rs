@@ -50,7 +50,7 @@ fn snapshot() -> Snapshot {
                 kind: "Ready".into(),
                 status: ConditionStatus::False,
                 reason: "PeerLinkDown".into(),
-                message: "slot a does not stream from its peer".into(),
+                message: "group a does not stream from its peer".into(),
                 observed_generation: 2,
                 last_transition_time: "2026-11-21T11:00:00.000Z".into(),
             }],
@@ -108,14 +108,14 @@ fn report() -> FailoverReport {
 fn a_slot_shows_its_primary_and_the_likely_successor() {
     let text = render(&snapshot());
     for expected in [
-        "SLOT a  master demo-a-1, epoch 3",
+        "GROUP a  primary demo-a-1, epoch 3",
         "demo-a-1             double_master writes",
         "can be promoted, 4 records behind; replica link from demo-a-1 streaming",
-        "if the master failed now: demo-a-0 would be promoted, 4 records behind",
-        "SLOT b  no master yet",
-        "no replica could be promoted; -rw would route to another slot",
+        "if the primary failed now: demo-a-0 would be promoted, 4 records behind",
+        "GROUP b  no primary yet",
+        "no replica could be promoted; -rw would route to another group",
         "demo-b-0 (just started)",
-        "slot a does not stream from its peer",
+        "group a does not stream from its peer",
         "LAST FAILOVER  none",
     ] {
         assert!(text.contains(expected), "`{expected}` is not in\n{text}");
@@ -147,17 +147,17 @@ fn a_failover_shows_witnesses_candidates_and_phases() {
         at: "2026-11-21T11:43:59.200Z".into(),
         severity: "Warning".into(),
         reason: "FailoverStarted".into(),
-        message: "slot a: demo-a-0 -> demo-a-1".into(),
+        message: "group a: demo-a-0 -> demo-a-1".into(),
     }];
     let text = render(&snapshot);
     for expected in [
-        "demo-a-1 replaces demo-a-0 as the master of slot a, epoch 3. Cause: no answer for 812 ms.",
+        "demo-a-1 replaces demo-a-0 as the primary of group a, epoch 3. Cause: no answer for 812 ms.",
         "demo-a-1: no contact for 790 ms",
         "120 records of its group, 200 in all: chosen",
         "90 records of its group, 170 in all: holds 30 records of the group less",
         "promoted           889",
         "recovery is still in progress",
-        "Warning FailoverStarted    slot a: demo-a-0 -> demo-a-1",
+        "Warning FailoverStarted    group a: demo-a-0 -> demo-a-1",
     ] {
         assert!(text.contains(expected), "`{expected}` is not in\n{text}");
     }
@@ -172,7 +172,7 @@ fn a_failure_is_shown_beside_a_later_switchover() {
     snapshot.earlier_failure_report = Some(failure);
     let text = render(&snapshot);
     let (latest, earlier) = text.split_once("LAST FAILURE").unwrap();
-    assert!(latest.contains("Switchover of slot a"), "{text}");
+    assert!(latest.contains("Switchover of group a"), "{text}");
     let measured = "The operator switched -rw after 850 ms; clients need more time to reconnect.";
     assert!(earlier.contains(measured), "{text}");
 }

@@ -59,13 +59,13 @@ fn a_request_is_the_annotation_that_the_operator_reads() {
 fn a_target_in_another_slot_is_rejected_with_the_valid_ones() {
     assert_eq!(refusal(&switchover(Some("demo-a-1")), &object()), "taken");
     let text = refusal(&switchover(Some("demo-b-0")), &object());
-    assert!(text.contains("no instance `demo-b-0` in slot a"), "{text}");
+    assert!(text.contains("no instance `demo-b-0` in group a"), "{text}");
     assert!(text.contains("there are demo-a-0, demo-a-1"), "{text}");
     let text = refusal(&Action::Resync("demo-c-0".into()), &object());
     assert!(text.contains("demo-b-0"), "{text}");
     let other = Action::Failover(GroupName::parse("c").unwrap(), None);
     let text = refusal(&other, &object());
-    assert_eq!(text, "there is no slot `c`; there are a, b");
+    assert_eq!(text, "there is no group `c`; there are a, b");
 }
 
 #[test]
