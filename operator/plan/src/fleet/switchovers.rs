@@ -208,10 +208,8 @@ fn plan_requested_switchover(
         State::Assembling { .. } | State::Opening { .. } => false,
     };
     if !is_allowed {
-        return Err(format!(
-            "group {group}: {}",
-            state.decision.state.sentence()
-        ));
+        let sentence = state.decision.state.sentence();
+        return Err(format!("group {group}: {sentence}"));
     }
     let mut switchover = candidates(groups, index, Cause::Requested, is_forced, observed, clock);
     switchover
