@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.resource }} does not accept writes'
-          description: 'No master accepts writes. `kubectl tandem explain` shows why and what to do.'
+          description: 'No primary accepts writes. `kubectl tandem explain` shows why and what to do.'
           runbook_url: 'RUNBOOKS#tandemnotwritable'
       - alert: TandemDegraded
         expr: >-
@@ -64,7 +64,7 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: 'slot {{ $labels.slot }} of {{ $labels.namespace }}/{{ $labels.resource }} lost its primary'
+          summary: 'group {{ $labels.slot }} of {{ $labels.namespace }}/{{ $labels.resource }} lost its primary'
           description: 'A replica was promoted. `kubectl tandem explain` shows why, and whether writes are missing.'
           runbook_url: 'RUNBOOKS#tandemfailover'
       - alert: TandemFailoverStorm
