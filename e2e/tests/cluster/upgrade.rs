@@ -3,6 +3,11 @@
 //! `TANDEM_PREVIOUS_IMAGE` names the image of that release as `NAME:TAG`. Both operators run with the chart
 //! and the definitions of this tree.
 
+mod aged;
+pub(crate) mod data;
+pub(crate) mod mixed;
+pub(crate) mod volumes;
+
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};

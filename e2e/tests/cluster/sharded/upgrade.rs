@@ -1,5 +1,7 @@
 //! Shards of the previous release are upgraded while a client writes, and can be resharded afterwards.
 
+mod aged;
+
 use tandem_e2e::cluster::deployed::HEAL_LIMIT;
 use tandem_e2e::cluster::{Stage, wait_until};
 
