@@ -25,7 +25,7 @@ const PROBES: [(&str, &str); 12] = [
 /// Starts the servers of a column. The first accepts writes.
 fn start(column: &str) -> Vec<Site> {
     match column {
-        "One master, `Async`" => vec![Site::start(&[])],
+        "Async mode" => vec![Site::start(&[])],
         "Quorum mode" => crate::quorum::patient_group(&[]).into(),
         "Several masters" => <[Site; 2]>::from(pair(&[])).into(),
         "Duplicated" => {
