@@ -65,7 +65,7 @@ resource! {
     }
 }
 
-/// A group of instances that clients write to: a master and its replicas.
+/// A group of instances that clients write to: a primary and its replicas.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(
@@ -84,7 +84,7 @@ pub struct Member {
     #[schemars(length(min = 1, max = 12), regex(pattern = r"^[a-z][a-z0-9]*$"))]
     pub name: String,
 
-    /// Number of replicas of its master. With 0, a failed master is not replaced: the member is down until
+    /// Number of replicas of its primary. With 0, a failed primary is not replaced: the member is down until
     /// its pod is back, and the next member serves its clients.
     #[serde(default = "default_replicas")]
     #[schemars(range(min = 0, max = 5))]

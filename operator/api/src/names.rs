@@ -172,12 +172,12 @@ impl GroupName {
         Ok(Self(text.into()))
     }
 
-    /// The only group of a `SingleMaster`, or slot `a` of a `DoubleMaster`.
+    /// The only group of a `SingleMaster`, or group `a` of a `DoubleMaster`.
     pub fn a() -> Self {
         Self("a".into())
     }
 
-    /// Slot `b` of a `DoubleMaster`.
+    /// Group `b` of a `DoubleMaster`.
     pub fn b() -> Self {
         Self("b".into())
     }

@@ -97,7 +97,7 @@ pub struct ShardedClusterSpec {
     pub grow_from: Option<String>,
 }
 
-/// Partitions: their number. Size: bytes on disk. Load: commands at the masters. Off: no move begins, and those under
+/// Partitions: their number. Size: bytes on disk. Load: commands at the primaries. Off: no move begins, and those under
 /// way are cancelled.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[expect(

@@ -16,12 +16,12 @@ use crate::spec::resource;
 
 resource! {
     SingleMaster,
-    /// One master and its replicas.
+    /// One primary and its replicas.
     #[kube(
         kind = "SingleMaster",
         plural = "singlemasters",
         shortname = "sm",
-        doc = "One master with replicas. By default, a write is acknowledged once a majority of the instances has it.",
+        doc = "One primary with replicas. By default, a write is acknowledged once a majority of the instances has it.",
         scale(spec_replicas_path = ".spec.replicas", status_replicas_path = ".status.replicas"),
         printcolumn(name = "Primary", type_ = "string", json_path = ".status.writers"),
         printcolumn(name = "Replicas", type_ = "integer", json_path = ".status.replicas"),
@@ -35,7 +35,7 @@ resource! {
             .message("sync.mode Quorum needs a replica; raise replicas, or set sync.mode to Async"),
     )]
     pub struct SingleMasterSpec {
-        /// Number of replicas, besides the master. With 0, a failed master is down until its pod is back. With fewer
+        /// Number of replicas, besides the primary. With 0, a failed primary is down until its pod is back. With fewer
         /// than 2, `sync.mode` defaults to `Async`.
         #[serde(default = "default_replicas")]
         #[schemars(range(min = 0, max = 5))]

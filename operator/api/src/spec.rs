@@ -130,7 +130,7 @@ macro_rules! resource {
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub security_context: Option<instances::SecurityContext>,
 
-            /// PodDisruptionBudgets, which delay the eviction of a master until its role has moved.
+            /// PodDisruptionBudgets, which delay the eviction of a primary until its role has moved.
             #[serde(default)]
             pub pdb: instances::Budgets,
 

@@ -64,7 +64,7 @@ pub struct InstanceAddress {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub port: Option<u16>,
-    /// Port at which it serves clients as the master.
+    /// Port at which it serves clients as the primary.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1))]
     pub rw_port: Option<u16>,

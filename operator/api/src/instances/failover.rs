@@ -10,7 +10,7 @@ pub struct Sync {
     /// When a write is acknowledged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<SyncMode>,
-    /// Minimum number of in-sync replicas. A master with fewer refuses writes with NOREPLICAS. 0 disables
+    /// Minimum number of in-sync replicas. A primary with fewer refuses writes with NOREPLICAS. 0 disables
     /// the check. A write does not wait for these replicas, so acknowledged writes can still be lost; `mode: Quorum`
     /// prevents that.
     #[serde(default)]
@@ -49,14 +49,14 @@ pub struct Failover {
     /// Time that a write can wait for fsync before the disk is considered failed.
     #[schemars(range(min = 1000, max = 3_600_000))]
     pub disk_timeout_ms: u64,
-    /// Minimum time between two failovers of a slot that were caused by timeouts.
+    /// Minimum time between two failovers of a group that were caused by timeouts.
     #[schemars(range(min = 0, max = 3_600_000))]
     pub failover_cooldown_ms: u64,
     /// Time that a promoted replica may spend fetching missing writes from other instances before it
     /// accepts clients.
     #[schemars(range(min = 0, max = 600_000))]
     pub collect_ms: u64,
-    /// Time that a slot without a primary waits for instances that are still starting.
+    /// Time that a group without a primary waits for instances that are still starting.
     #[schemars(range(min = 0, max = 3_600_000))]
     pub startup_grace_ms: u64,
     /// Time without an answer after which a running process is killed and restarted.
@@ -68,7 +68,7 @@ pub struct Failover {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promotion_timeout_ms: Option<u64>,
     /// Time that a resource must be stable before the operator separates instances that would fail together: two
-    /// masters by a switchover, and too many instances of a slot by moving one to a free node. 0 disables it.
+    /// primaries by a switchover, and too many instances of a group by moving one to a free node. 0 disables it.
     #[schemars(range(min = 0, max = 86_400_000))]
     pub spread_delay_ms: u64,
     /// Time that a node can be away, or a replica full, before the instance gets a new volume. It also limits the wait of

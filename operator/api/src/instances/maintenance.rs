@@ -9,7 +9,7 @@ use crate::names::InstanceName;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Maintenance {
-    /// Names of instances to stop, keeping their volumes unchanged. A master switches over first.
+    /// Names of instances to stop, keeping their volumes unchanged. A primary switches over first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 128), inner(length(max = 63)))]
     pub fenced: Vec<String>,
@@ -18,7 +18,7 @@ pub struct Maintenance {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub hibernate: bool,
 
-    /// Disables automatic failover: a failed master is restarted, but no replica is promoted. `-rw` still moves to
+    /// Disables automatic failover: a failed primary is restarted, but no replica is promoted. `-rw` still moves to
     /// another master.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub pause_failover: bool,

@@ -13,7 +13,7 @@ pub struct Budgets {
     /// Whether the operator creates the disruption budgets.
     pub enabled: bool,
     /// Lets node autoscalers remove the nodes of instances. Any one pod can then be evicted at a time, and a
-    /// master hands over its role while it shuts down.
+    /// primary hands over its role while it shuts down.
     pub allow_consolidation: bool,
 }
 

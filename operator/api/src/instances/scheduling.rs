@@ -20,7 +20,7 @@ use super::metadata::{no_reserved_annotation, no_reserved_label};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct Scheduling {
-    /// Affinity of the pods. By default, the instances of a slot prefer different nodes.
+    /// Affinity of the pods. By default, the instances of a group prefer different nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(transform = strip_descriptions)]
     pub affinity: Option<Affinity>,

@@ -11,7 +11,7 @@ pub struct Sentinel {
     /// restarts them one at a time. Defaults to true for a `SingleMaster`, otherwise to false.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub enabled: Option<bool>,
-    /// Name under which clients ask for the master.
+    /// Name under which clients ask for the primary.
     #[schemars(length(min = 1, max = 128), regex(pattern = r"^[A-Za-z0-9._-]+$"))]
     pub master_name: String,
 }

@@ -18,16 +18,16 @@ use super::metadata::no_reserved_label;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Services {
-    /// `<resource>-rw`, which routes to one of the masters.
+    /// `<resource>-rw`, which routes to one primary.
     pub rw: Service,
     /// The instances that `<resource>-rw` selects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rw_targets: Option<RwTargets>,
-    /// `<resource>-ro`, which routes to the replicas, or to the masters if no replica is available.
+    /// `<resource>-ro`, which routes to the replicas, or to the primaries if no replica is available.
     pub ro: Service,
-    /// `<resource>-a`, which routes to the master of slot `a`.
+    /// `<resource>-a`, which routes to the primary of group `a`.
     pub a: Service,
-    /// `<resource>-b`, which routes to the master of slot `b`.
+    /// `<resource>-b`, which routes to the primary of group `b`.
     pub b: Service,
     /// `<resource>-duplication`, which exists while other clusters connect to this one.
     pub duplication: Service,
@@ -60,12 +60,12 @@ impl Services {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct SharedServices {
-    /// `<resource>-rw`, which routes to one master at a time.
+    /// `<resource>-rw`, which routes to one primary at a time.
     pub rw: Service,
     /// The instances that `<resource>-rw` selects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rw_targets: Option<RwTargets>,
-    /// `<resource>-ro`, which routes to the replicas, or to the masters if no replica is available.
+    /// `<resource>-ro`, which routes to the replicas, or to the primaries if no replica is available.
     pub ro: Service,
     /// `<resource>-duplication`, which exists while other clusters connect to this one.
     pub duplication: Service,

@@ -42,7 +42,7 @@ pub struct FleetStatus {
     /// Server id of each group, in the order of `groups`.
     #[serde(default)]
     pub server_ids: String,
-    /// Number of replicas that follow their master.
+    /// Number of replicas that follow their primary.
     #[serde(default)]
     pub replicas: u32,
     /// The mode in effect. It follows `spec.sync.mode` when all replicas have caught up.
@@ -55,7 +55,7 @@ pub struct FleetStatus {
     /// others.
     #[serde(default)]
     pub active_members: String,
-    /// State of every group: a master and its replicas.
+    /// State of every group: a primary and its replicas.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]
     pub groups: Vec<GroupStatus>,
@@ -115,7 +115,7 @@ impl FleetStatus {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// Whether the instance with this name is the master of its group.
+    /// Whether the instance with this name is the primary of its group.
     pub fn is_master(&self, name: &str) -> bool {
         self.groups
             .iter()
@@ -138,7 +138,7 @@ impl FleetStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct GroupStatus {
-    /// Name of the group: `a` in a `SingleMaster`, a slot of a `DoubleMaster`, or a member of a `HubCluster` or its
+    /// Name of the group: `a` in a `SingleMaster`, `a` or `b` in a `DoubleMaster`, or a member of a `HubCluster` or its
     /// `hub`.
     pub name: String,
     /// Server id of its instances; 0 for an external member.
@@ -302,7 +302,7 @@ pub struct FailoverSummary {
     /// After an election: milliseconds in which the group accepted no writes, as its voters have measured them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub outage_ms: Option<u64>,
-    /// Milliseconds until the operator had pointed `-rw` at another master, if it had routed to the old
+    /// Milliseconds until the operator had pointed `-rw` at another primary, if it had routed to the old
     /// primary. Clients wait longer: until their node applies the change, and until they reconnect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rw_switch_ms: Option<u64>,

@@ -22,7 +22,7 @@ pub(crate) const ALL_WRITES: &str = ", holds: {1: 9, 2: 9}";
 /// The step with which the primary of slot `a` hands over to its replica.
 pub(crate) const SWITCHOVER: &str = "promote dm-a-1 epoch 2 collecting from dm-a-0";
 
-/// Returns `head`, followed by two slots with one replica each. `a0` to `b1` add fields to the instances.
+/// Returns `head`, followed by two groups with one replica each. `a0` to `b1` add fields to the instances.
 pub(crate) fn pair(head: &str, [a0, a1, b0, b1]: [impl Display; 4]) -> String {
     format!(
         "{head}
