@@ -182,7 +182,7 @@ spec:
                     nullable: true
                     properties:
                       affinity:
-                        description: Affinity of the pods. By default, the instances of a slot prefer different nodes.
+                        description: Affinity of the pods. By default, the instances of a group prefer different nodes.
                         nullable: true
                         properties:
                           nodeAffinity:
@@ -797,7 +797,7 @@ spec:
                           nullable: true
                           type: integer
                         rwPort:
-                          description: Port at which it serves clients as the master.
+                          description: Port at which it serves clients as the primary.
                           maximum: 65535.0
                           minimum: 1.0
                           nullable: true
@@ -950,7 +950,7 @@ spec:
                     type: integer
                   failoverCooldownMs:
                     default: 3000
-                    description: Minimum time between two failovers of a slot that were caused by timeouts.
+                    description: Minimum time between two failovers of a group that were caused by timeouts.
                     maximum: 3600000.0
                     minimum: 0.0
                     type: integer
@@ -1011,13 +1011,13 @@ spec:
                     default: 10000
                     description: |-
                       Time that a resource must be stable before the operator separates instances that would fail together: two
-                      masters by a switchover, and too many instances of a slot by moving one to a free node. 0 disables it.
+                      primaries by a switchover, and too many instances of a group by moving one to a free node. 0 disables it.
                     maximum: 86400000.0
                     minimum: 0.0
                     type: integer
                   startupGraceMs:
                     default: 3000
-                    description: Time that a slot without a primary waits for instances that are still starting.
+                    description: Time that a group without a primary waits for instances that are still starting.
                     maximum: 3600000.0
                     minimum: 0.0
                     type: integer
@@ -1048,7 +1048,7 @@ spec:
                 description: "Maintenance operations: fencing, hibernation, pausing failover, and rolling restarts."
                 properties:
                   fenced:
-                    description: Names of instances to stop, keeping their volumes unchanged. A master switches over first.
+                    description: Names of instances to stop, keeping their volumes unchanged. A primary switches over first.
                     items:
                       maxLength: 63
                       type: string
@@ -1059,7 +1059,7 @@ spec:
                     type: boolean
                   pauseFailover:
                     description: |-
-                      Disables automatic failover: a failed master is restarted, but no replica is promoted. `-rw` still moves to
+                      Disables automatic failover: a failed primary is restarted, but no replica is promoted. `-rw` still moves to
                       another master.
                     type: boolean
                   restartedAt:
@@ -1320,13 +1320,13 @@ spec:
                 default:
                   allowConsolidation: false
                   enabled: true
-                description: PodDisruptionBudgets, which delay the eviction of a master until its role has moved.
+                description: PodDisruptionBudgets, which delay the eviction of a primary until its role has moved.
                 properties:
                   allowConsolidation:
                     default: false
                     description: |-
                       Lets node autoscalers remove the nodes of instances. Any one pod can then be evicted at a time, and a
-                      master hands over its role while it shuts down.
+                      primary hands over its role while it shuts down.
                     type: boolean
                   enabled:
                     default: true
@@ -1343,7 +1343,7 @@ spec:
               replicasPerMaster:
                 default: 1
                 description: |-
-                  Number of replicas of each master. With 0, a failed master is not replaced: its slot stays down
+                  Number of replicas of each master. With 0, a failed primary is not replaced: its group stays down
                   until its pod is back, and the other master serves.
                 maximum: 5.0
                 minimum: 0.0
@@ -1412,7 +1412,7 @@ spec:
                 description: Scheduling, labels and annotations of the pods.
                 properties:
                   affinity:
-                    description: Affinity of the pods. By default, the instances of a slot prefer different nodes.
+                    description: Affinity of the pods. By default, the instances of a group prefer different nodes.
                     nullable: true
                     properties:
                       nodeAffinity:
@@ -1962,7 +1962,7 @@ spec:
                     type: boolean
                   masterName:
                     default: mymaster
-                    description: Name under which clients ask for the master.
+                    description: Name under which clients ask for the primary.
                     maxLength: 128
                     minLength: 1
                     pattern: ^[A-Za-z0-9._-]+$
@@ -1970,19 +1970,19 @@ spec:
                 type: object
               serverIds:
                 description: |-
-                  Server ids of the two slots. They are part of the data, must be unique among all linked resources,
+                  Server ids of the two groups. They are part of the data, must be unique among all linked resources,
                   and cannot change. Generated by default.
                 nullable: true
                 properties:
                   a:
                     default: 1
-                    description: Server id of slot `a`.
+                    description: Server id of group `a`.
                     maximum: 2147483647.0
                     minimum: 1.0
                     type: integer
                   b:
                     default: 2
-                    description: Server id of slot `b`.
+                    description: Server id of group `b`.
                     maximum: 2147483647.0
                     minimum: 1.0
                     type: integer
@@ -1990,7 +1990,7 @@ spec:
                 x-kubernetes-validations:
                 - message: server ids are part of the data and cannot change; restore the previous value
                   rule: self == oldSelf
-                - message: the two slots need different server ids; omit serverIds to have them generated
+                - message: the two groups need different server ids; omit serverIds to have them generated
                   rule: self.a != self.b
               services:
                 default:
@@ -2009,7 +2009,7 @@ spec:
                   a:
                     default:
                       type: ClusterIP
-                    description: "`<resource>-a`, which routes to the master of slot `a`."
+                    description: "`<resource>-a`, which routes to the primary of group `a`."
                     properties:
                       annotations:
                         additionalProperties:
@@ -2057,7 +2057,7 @@ spec:
                   b:
                     default:
                       type: ClusterIP
-                    description: "`<resource>-b`, which routes to the master of slot `b`."
+                    description: "`<resource>-b`, which routes to the primary of group `b`."
                     properties:
                       annotations:
                         additionalProperties:
@@ -2153,7 +2153,7 @@ spec:
                   ro:
                     default:
                       type: ClusterIP
-                    description: "`<resource>-ro`, which routes to the replicas, or to the masters if no replica is available."
+                    description: "`<resource>-ro`, which routes to the replicas, or to the primaries if no replica is available."
                     properties:
                       annotations:
                         additionalProperties:
@@ -2201,7 +2201,7 @@ spec:
                   rw:
                     default:
                       type: ClusterIP
-                    description: "`<resource>-rw`, which routes to one of the masters."
+                    description: "`<resource>-rw`, which routes to one primary."
                     properties:
                       annotations:
                         additionalProperties:
@@ -2327,7 +2327,7 @@ spec:
                   durableAcks:
                     default: 0
                     description: |-
-                      Minimum number of in-sync replicas. A master with fewer refuses writes with NOREPLICAS. 0 disables
+                      Minimum number of in-sync replicas. A primary with fewer refuses writes with NOREPLICAS. 0 disables
                       the check. A write does not wait for these replicas, so acknowledged writes can still be lost; `mode: Quorum`
                       prevents that.
                     maximum: 5.0
@@ -2554,7 +2554,7 @@ spec:
                 type: string
               groups:
                 default: []
-                description: "State of every group: a master and its replicas."
+                description: "State of every group: a primary and its replicas."
                 items:
                   description: State of one group.
                   properties:
@@ -2584,7 +2584,7 @@ spec:
                       type: integer
                     name:
                       description: |-
-                        Name of the group: `a` in a `SingleMaster`, a slot of a `DoubleMaster`, or a member of a `HubCluster` or its
+                        Name of the group: `a` in a `SingleMaster`, `a` or `b` in a `DoubleMaster`, or a member of a `HubCluster` or its
                         `hub`.
                       type: string
                     primary:
@@ -2655,7 +2655,7 @@ spec:
                     type: integer
                   rwSwitchMs:
                     description: |-
-                      Milliseconds until the operator had pointed `-rw` at another master, if it had routed to the old
+                      Milliseconds until the operator had pointed `-rw` at another primary, if it had routed to the old
                       primary. Clients wait longer: until their node applies the change, and until they reconnect.
                     minimum: 0.0
                     nullable: true
@@ -2715,7 +2715,7 @@ spec:
                     type: integer
                   rwSwitchMs:
                     description: |-
-                      Milliseconds until the operator had pointed `-rw` at another master, if it had routed to the old
+                      Milliseconds until the operator had pointed `-rw` at another primary, if it had routed to the old
                       primary. Clients wait longer: until their node applies the change, and until they reconnect.
                     minimum: 0.0
                     nullable: true
@@ -2779,7 +2779,7 @@ spec:
                           nullable: true
                           type: integer
                         rwPort:
-                          description: Port at which it serves clients as the master.
+                          description: Port at which it serves clients as the primary.
                           maximum: 65535.0
                           minimum: 1.0
                           nullable: true
@@ -2818,7 +2818,7 @@ spec:
                           nullable: true
                           type: integer
                         rwPort:
-                          description: Port at which it serves clients as the master.
+                          description: Port at which it serves clients as the primary.
                           maximum: 65535.0
                           minimum: 1.0
                           nullable: true
@@ -2977,7 +2977,7 @@ spec:
                 type: string
               replicas:
                 default: 0
-                description: Number of replicas that follow their master.
+                description: Number of replicas that follow their primary.
                 minimum: 0.0
                 type: integer
               serverIds:

@@ -141,7 +141,7 @@ spec:
                     nullable: true
                     properties:
                       affinity:
-                        description: Affinity of the pods. By default, the instances of a slot prefer different nodes.
+                        description: Affinity of the pods. By default, the instances of a group prefer different nodes.
                         nullable: true
                         properties:
                           nodeAffinity:
@@ -756,7 +756,7 @@ spec:
                           nullable: true
                           type: integer
                         rwPort:
-                          description: Port at which it serves clients as the master.
+                          description: Port at which it serves clients as the primary.
                           maximum: 65535.0
                           minimum: 1.0
                           nullable: true
@@ -909,7 +909,7 @@ spec:
                     type: integer
                   failoverCooldownMs:
                     default: 3000
-                    description: Minimum time between two failovers of a slot that were caused by timeouts.
+                    description: Minimum time between two failovers of a group that were caused by timeouts.
                     maximum: 3600000.0
                     minimum: 0.0
                     type: integer
@@ -970,13 +970,13 @@ spec:
                     default: 10000
                     description: |-
                       Time that a resource must be stable before the operator separates instances that would fail together: two
-                      masters by a switchover, and too many instances of a slot by moving one to a free node. 0 disables it.
+                      primaries by a switchover, and too many instances of a group by moving one to a free node. 0 disables it.
                     maximum: 86400000.0
                     minimum: 0.0
                     type: integer
                   startupGraceMs:
                     default: 3000
-                    description: Time that a slot without a primary waits for instances that are still starting.
+                    description: Time that a group without a primary waits for instances that are still starting.
                     maximum: 3600000.0
                     minimum: 0.0
                     type: integer
@@ -1036,7 +1036,7 @@ spec:
                     nullable: true
                     properties:
                       affinity:
-                        description: Affinity of the pods. By default, the instances of a slot prefer different nodes.
+                        description: Affinity of the pods. By default, the instances of a group prefer different nodes.
                         nullable: true
                         properties:
                           nodeAffinity:
@@ -1640,7 +1640,7 @@ spec:
                 description: "Maintenance operations: fencing, hibernation, pausing failover, and rolling restarts."
                 properties:
                   fenced:
-                    description: Names of instances to stop, keeping their volumes unchanged. A master switches over first.
+                    description: Names of instances to stop, keeping their volumes unchanged. A primary switches over first.
                     items:
                       maxLength: 63
                       type: string
@@ -1651,7 +1651,7 @@ spec:
                     type: boolean
                   pauseFailover:
                     description: |-
-                      Disables automatic failover: a failed master is restarted, but no replica is promoted. `-rw` still moves to
+                      Disables automatic failover: a failed primary is restarted, but no replica is promoted. `-rw` still moves to
                       another master.
                     type: boolean
                   restartedAt:
@@ -1671,7 +1671,7 @@ spec:
                   Groups of instances that clients write to, by name. `-rw` prefers them in this order. A new member
                   receives all data before it accepts clients. A removed member hands its writes over before it stops.
                 items:
-                  description: "A group of instances that clients write to: a master and its replicas."
+                  description: "A group of instances that clients write to: a primary and its replicas."
                   properties:
                     external:
                       description: |-
@@ -1697,7 +1697,7 @@ spec:
                     replicas:
                       default: 1
                       description: |-
-                        Number of replicas of its master. With 0, a failed master is not replaced: the member is down until
+                        Number of replicas of its primary. With 0, a failed primary is not replaced: the member is down until
                         its pod is back, and the next member serves its clients.
                       maximum: 5.0
                       minimum: 0.0
@@ -1707,7 +1707,7 @@ spec:
                       nullable: true
                       properties:
                         affinity:
-                          description: Affinity of the pods. By default, the instances of a slot prefer different nodes.
+                          description: Affinity of the pods. By default, the instances of a group prefer different nodes.
                           nullable: true
                           properties:
                             nodeAffinity:
@@ -2529,13 +2529,13 @@ spec:
                 default:
                   allowConsolidation: false
                   enabled: true
-                description: PodDisruptionBudgets, which delay the eviction of a master until its role has moved.
+                description: PodDisruptionBudgets, which delay the eviction of a primary until its role has moved.
                 properties:
                   allowConsolidation:
                     default: false
                     description: |-
                       Lets node autoscalers remove the nodes of instances. Any one pod can then be evicted at a time, and a
-                      master hands over its role while it shuts down.
+                      primary hands over its role while it shuts down.
                     type: boolean
                   enabled:
                     default: true
@@ -2613,7 +2613,7 @@ spec:
                 description: Scheduling, labels and annotations of the pods.
                 properties:
                   affinity:
-                    description: Affinity of the pods. By default, the instances of a slot prefer different nodes.
+                    description: Affinity of the pods. By default, the instances of a group prefer different nodes.
                     nullable: true
                     properties:
                       nodeAffinity:
@@ -3163,7 +3163,7 @@ spec:
                     type: boolean
                   masterName:
                     default: mymaster
-                    description: Name under which clients ask for the master.
+                    description: Name under which clients ask for the primary.
                     maxLength: 128
                     minLength: 1
                     pattern: ^[A-Za-z0-9._-]+$
@@ -3230,7 +3230,7 @@ spec:
                   ro:
                     default:
                       type: ClusterIP
-                    description: "`<resource>-ro`, which routes to the replicas, or to the masters if no replica is available."
+                    description: "`<resource>-ro`, which routes to the replicas, or to the primaries if no replica is available."
                     properties:
                       annotations:
                         additionalProperties:
@@ -3278,7 +3278,7 @@ spec:
                   rw:
                     default:
                       type: ClusterIP
-                    description: "`<resource>-rw`, which routes to one master at a time."
+                    description: "`<resource>-rw`, which routes to one primary at a time."
                     properties:
                       annotations:
                         additionalProperties:
@@ -3404,7 +3404,7 @@ spec:
                   durableAcks:
                     default: 0
                     description: |-
-                      Minimum number of in-sync replicas. A master with fewer refuses writes with NOREPLICAS. 0 disables
+                      Minimum number of in-sync replicas. A primary with fewer refuses writes with NOREPLICAS. 0 disables
                       the check. A write does not wait for these replicas, so acknowledged writes can still be lost; `mode: Quorum`
                       prevents that.
                     maximum: 5.0
@@ -3637,7 +3637,7 @@ spec:
                 type: string
               groups:
                 default: []
-                description: "State of every group: a master and its replicas."
+                description: "State of every group: a primary and its replicas."
                 items:
                   description: State of one group.
                   properties:
@@ -3667,7 +3667,7 @@ spec:
                       type: integer
                     name:
                       description: |-
-                        Name of the group: `a` in a `SingleMaster`, a slot of a `DoubleMaster`, or a member of a `HubCluster` or its
+                        Name of the group: `a` in a `SingleMaster`, `a` or `b` in a `DoubleMaster`, or a member of a `HubCluster` or its
                         `hub`.
                       type: string
                     primary:
@@ -3738,7 +3738,7 @@ spec:
                     type: integer
                   rwSwitchMs:
                     description: |-
-                      Milliseconds until the operator had pointed `-rw` at another master, if it had routed to the old
+                      Milliseconds until the operator had pointed `-rw` at another primary, if it had routed to the old
                       primary. Clients wait longer: until their node applies the change, and until they reconnect.
                     minimum: 0.0
                     nullable: true
@@ -3798,7 +3798,7 @@ spec:
                     type: integer
                   rwSwitchMs:
                     description: |-
-                      Milliseconds until the operator had pointed `-rw` at another master, if it had routed to the old
+                      Milliseconds until the operator had pointed `-rw` at another primary, if it had routed to the old
                       primary. Clients wait longer: until their node applies the change, and until they reconnect.
                     minimum: 0.0
                     nullable: true
@@ -3862,7 +3862,7 @@ spec:
                           nullable: true
                           type: integer
                         rwPort:
-                          description: Port at which it serves clients as the master.
+                          description: Port at which it serves clients as the primary.
                           maximum: 65535.0
                           minimum: 1.0
                           nullable: true
@@ -3901,7 +3901,7 @@ spec:
                           nullable: true
                           type: integer
                         rwPort:
-                          description: Port at which it serves clients as the master.
+                          description: Port at which it serves clients as the primary.
                           maximum: 65535.0
                           minimum: 1.0
                           nullable: true
@@ -4060,7 +4060,7 @@ spec:
                 type: string
               replicas:
                 default: 0
-                description: Number of replicas that follow their master.
+                description: Number of replicas that follow their primary.
                 minimum: 0.0
                 type: integer
               serverIds:

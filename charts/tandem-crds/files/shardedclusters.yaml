@@ -1816,7 +1816,7 @@ spec:
                         x-kubernetes-validations:
                         - message: server ids are part of the data and cannot change; restore the previous value
                           rule: self == oldSelf
-                        - message: the two slots need different server ids; omit serverIds to have them generated
+                        - message: the two groups need different server ids; omit serverIds to have them generated
                           rule: self.a != self.b
                       services:
                         default:
