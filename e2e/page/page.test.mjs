@@ -52,13 +52,27 @@ async function statusOf(url, method, headers) {
   return response.resume().statusCode;
 }
 
+test("the default resource shows its mode, and the failover after a kill", async (t) => {
+  const { url } = await local(t, "single-master.yaml", 15200);
+  const { sees, press, primary, screenshot } = await open(t, url, { viewport: { width: 1180, height: 600 } });
+  await sees("#mode", "Quorum mode: a failover loses no acknowledged write.");
+  execFileSync("redis-cli", "-p 15200 -r 1000 -i 0.005 INCR visits".split(" "));
+
+  const first = await primary("Group a");
+  await press(`Kill ${first}`);
+  // It restarts at once, and may be back in time to be elected again.
+  await sees("article", new RegExp(`replaces ${first} as the primary.*Old primary is back|${first} is the primary of group a again`));
+  await sees("#state", "✓ Ready");
+  await screenshot("page");
+});
+
 test("the buttons cause faults, and the page and the traces show the repair", async (t) => {
   let traces = "";
   const collector = createServer((spans, response) => spans.on("data", (bytes) => (traces += bytes)).on("end", () => response.end()));
   await once(collector.listen(0, "127.0.0.1").unref(), "listening");
   const OTEL_EXPORTER_OTLP_ENDPOINT = `http://127.0.0.1:${collector.address().port}`;
   const { url, stop } = await local(t, "double-master.yaml", 15400, { OTEL_EXPORTER_OTLP_ENDPOINT });
-  const { page, sees, press, primary, screenshot } = await open(t, url, { viewport: { width: 1180, height: 600 } });
+  const { page, sees, press, primary } = await open(t, url, { viewport: { width: 1180, height: 600 } });
 
   await sees("#mode", "Async mode: a failover can lose");
 
@@ -76,7 +90,6 @@ test("the buttons cause faults, and the page and the traces show the repair", as
   await sees("article", new RegExp(`replaces ${first}.*signal 9.*Nothing is missing.*Masters linked`));
   await sees("#state", "✓ Ready");
   assert.equal(await page.locator("#lines path:not(.bad)").count(), 3);
-  await screenshot("page");
 
   const second = await primary("Group a");
   await press(`Hang ${second}`);
