@@ -3,6 +3,7 @@
 //! A record is split into one *part* for each key. A *lane* has some of the locked stripes, and applies the parts for
 //! them in the order of the log. Lanes share no object, so the result is that of one record after the other.
 
+use super::read_ahead::wanted_by;
 use super::{Cells, Guards};
 use crate::crew::Crew;
 use crate::error::StoreError;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tandem_merge::overruled::{Found, Search};
-use tandem_merge::{CellId, Context, Effect, EffectReader, Object, Wanted};
+use tandem_merge::{Context, Effect, EffectReader, Object};
 
 /// Longest wait for stripes. A script may hold one for long, and readers of the others must not wait for it.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(2);
@@ -67,17 +68,8 @@ impl<'r> Part<'r> {
         let mut leaves: usize = 0;
         let mut reader = EffectReader::new(self.effects);
         while let Ok(Some(effect)) = reader.next_effect() {
-            if let Effect::Put {
-                cell: CellId::Element(_, name),
-                ..
-            }
-            | Effect::Remove {
-                cell: CellId::Element(_, name),
-                ..
-            }
-            | Effect::Add { element: name, .. } = effect
-            {
-                leaves += usize::from(object.missing_page(Wanted::Named(name)).is_some());
+            if let Some(wanted) = wanted_by(&effect) {
+                leaves += usize::from(object.missing_page(wanted).is_some());
             }
         }
         // A list or stream that was just loaded needs the leaf at one end.

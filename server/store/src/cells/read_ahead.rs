@@ -70,18 +70,7 @@ impl ReadAhead<'_> {
         let mut after_first = reader.clone();
         let is_single = after_first.next_effect().is_ok() && after_first.next_effect() == Ok(None);
         while let Ok(Some(effect)) = reader.next_effect() {
-            let wanted = match effect {
-                Effect::Put {
-                    cell: CellId::Element(_, name),
-                    ..
-                }
-                | Effect::Remove {
-                    cell: CellId::Element(_, name),
-                    ..
-                }
-                | Effect::Add { element: name, .. } => Some(Wanted::Named(name)),
-                _ => None,
-            };
+            let wanted = wanted_by(&effect);
             match effect.key() {
                 Some(key) if is_single && is_replacement(&effect) => self.add_replaced(key),
                 Some(key) => self.add(key, wanted),
@@ -113,5 +102,21 @@ impl ReadAhead<'_> {
             start_on_threads(&self.cells.tree(), self.rows, &Arc::new(sender));
             ended.recv().ok();
         }
+    }
+}
+
+/// Returns the element of a collection that applying an effect has to read.
+pub(super) fn wanted_by<'e>(effect: &Effect<'e>) -> Option<Wanted<'e>> {
+    match *effect {
+        Effect::Put {
+            cell: CellId::Element(_, name),
+            ..
+        }
+        | Effect::Remove {
+            cell: CellId::Element(_, name),
+            ..
+        }
+        | Effect::Add { element: name, .. } => Some(Wanted::Named(name)),
+        _ => None,
     }
 }
