@@ -59,7 +59,8 @@ impl Input {
     /// Removes all pending bytes, and keeps the memory.
     #[inline]
     pub(super) fn clear(&mut self) {
-        (self.consumed, self.filled) = (0, 0);
+        self.consumed = 0;
+        self.filled = 0;
     }
 
     /// Returns the size of the buffer in bytes, including its unused part.
