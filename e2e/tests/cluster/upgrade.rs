@@ -90,6 +90,13 @@ fn replace_operator<K: Deployable>(
     Ok(())
 }
 
+/// Waits until the duplication between the clusters `bj` and `tj` streams in both.
+fn wait_for_streaming(bj: &Stage, tj: &Stage) {
+    for (stage, name) in [(bj, "dm-tj"), (tj, "dm-bj")] {
+        wait_for(stage, name, |status| has(status, "Streaming")).unwrap();
+    }
+}
+
 fn replace_servers<K: Deployable>(deployed: &Deployed<'_, K>, image: &str) -> Result<()> {
     replace_all(deployed, image, &json!({"spec": {"image": image}}));
     all_run(deployed.stage(), SERVERS, image)
@@ -148,12 +155,7 @@ fn duplicated_clusters_are_upgraded_one_after_the_other() {
         "dm --as bj --to tj --remote-kind SingleMaster",
     )
     .unwrap();
-    let wait_for_streaming = || {
-        for (stage, name) in [(&here, "dm-tj"), (&there, "dm-bj")] {
-            wait_for(stage, name, |status| has(status, "Streaming")).unwrap();
-        }
-    };
-    wait_for_streaming();
+    wait_for_streaming(&here, &there);
     let services = clusters.each_ref().map(|it| it.service("rw").unwrap());
     let writers = Writers::start("upgrade", &services, 1, pace());
 
@@ -161,7 +163,7 @@ fn duplicated_clusters_are_upgraded_one_after_the_other() {
         writers.wait_for_more(SOME).unwrap();
         replace_operator(operator, cluster, current).unwrap();
         replace_servers(cluster, current).unwrap();
-        wait_for_streaming();
+        wait_for_streaming(&here, &there);
     }
 
     writers.wait_for_more(SOME).unwrap();

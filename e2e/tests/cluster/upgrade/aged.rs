@@ -10,8 +10,8 @@ use tandem_e2e::story::{Instance, Writers, wait_until_equal};
 
 use super::data::AgedData;
 use super::mixed::{self, pod_names};
-use super::{SERVERS, all_run, change_operator, install_previous, volumes};
-use crate::duplication::{has, invite, wait_for};
+use super::{SERVERS, all_run, change_operator, install_previous, volumes, wait_for_streaming};
+use crate::duplication::invite;
 use crate::support::SOME;
 
 const STRINGS: usize = 8000;
@@ -137,16 +137,11 @@ fn duplicated_clusters_fail_over_during_their_upgrades() -> Result<()> {
     let tj = start::<SingleMaster>(&there, usual_spec())?;
     let words = "dm --as bj --to tj --remote-kind SingleMaster";
     invite(&here, &there, words)?;
-    let wait_for_streaming = || {
-        for (stage, name) in [(&here, "dm-tj"), (&there, "dm-bj")] {
-            wait_for(stage, name, |status| has(status, "Streaming")).unwrap();
-        }
-    };
-    wait_for_streaming();
+    wait_for_streaming(&here, &there);
 
     let services = [bj.service("rw")?, tj.service("rw")?];
     let all = [(&bj_operator, &bj), (&tj_operator, &tj)];
     upgrade(&all, &images, &services).unwrap();
-    wait_for_streaming();
+    wait_for_streaming(&here, &there);
     Ok(())
 }

@@ -118,7 +118,8 @@ impl AgedData {
                 values.extend(found);
             }
             for (number, key) in keys.iter().enumerate() {
-                let (found, expected) = (&values[number], self.string(number));
+                let found = &values[number];
+                let expected = self.string(number);
                 ensure!(
                     *found == expected,
                     "{key} is {:.30} on {instance}, not {:.30}",

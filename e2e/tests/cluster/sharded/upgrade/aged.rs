@@ -72,7 +72,7 @@ struct Partition {
     shard: &'static str,
     data: AgedData,
     writers: Writers,
-    /// What was acknowledged to earlier writers.
+    /// The acknowledged writes of clients that have stopped.
     ledger: Ledger,
 }
 
@@ -92,7 +92,8 @@ impl Partition {
     /// Points the writers at the shard that has the partition now, because they follow no redirection.
     fn follow_move(&mut self, shards: &Shards<'_>) -> Result<()> {
         self.shard = shards.owner(&self.data.document_key(0))?;
-        let (name, writer) = (format!("{}after", self.tag), shards.writer(self.shard)?);
+        let name = format!("{}after", self.tag);
+        let writer = shards.writer(self.shard)?;
         let writers = Writers::start(&name, &[writer], 1, mixed::slow_pace());
         let earlier = std::mem::replace(&mut self.writers, writers);
         self.ledger.merge(earlier.finish()?);
