@@ -12,8 +12,14 @@ kind_is_up() { kind_command get clusters 2>/dev/null | grep -x "$KIND_NAME" >/de
 kind_up() {
     build_missing kind
     mkdir -p "$PKI"
-    kind_is_up || kind_command create cluster --name "$KIND_NAME" --wait 180s \
-        --config "$HERE/manifests/kind.yaml" --kubeconfig "$KUBECONFIG_FILE"
+    # kind also lists a cluster whose creation was interrupted.
+    [ ! -f "$STATE/creating" ] || kind_down
+    if ! kind_is_up; then
+        touch "$STATE/creating"
+        kind_command create cluster --name "$KIND_NAME" --wait 180s \
+            --config "$HERE/manifests/kind.yaml" --kubeconfig "$KUBECONFIG_FILE"
+        rm "$STATE/creating"
+    fi
     kind_command export kubeconfig --name "$KIND_NAME" --kubeconfig "$KUBECONFIG_FILE"
 }
 

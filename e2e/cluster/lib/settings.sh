@@ -3,6 +3,8 @@
 CACHE=${TANDEM_CLUSTER_CACHE:-${HOME:-/root}/.cache/tandem-cluster}
 STATE=${TANDEM_CLUSTER_STATE:-/tmp/tandem-cluster}
 NODES=${TANDEM_CLUSTER_NODES:-3}
+# The ready-built programs that `try` and `.ci/run` install.
+PATH=$PATH:${TANDEM_TOOLS:-${HOME:-/root}/.cache/tandem-tools}/bin
 
 PKI=$STATE/pki       # keys, certificates, kubeconfigs
 LOG=$STATE/log       # one file for each process
