@@ -14,6 +14,14 @@ tool_for() {
 build_program() {
     local target=${MACHINES[$1]}-unknown-linux-gnu linker targets
     linker=$(tool_for "$1" gcc)
+    if [ "$*" = "$(oci_architecture) dev" ]; then
+        # Only the last crate gets the flag, so all others are shared with `cargo build`.
+        targets=$(realpath -m "${CARGO_TARGET_DIR:-$HERE/../../target}")
+        (cd "$HERE/../.." && cargo rustc --locked --package tandem --bin tandem --target-dir "$targets" \
+            -- -C target-feature=+crt-static)
+        binary=$targets/debug/tandem
+        return
+    fi
     # A separate directory, because the flags differ from those of every other build.
     targets=${CARGO_TARGET_DIR:-$HERE/../../target}/image
     RUSTFLAGS="-C target-feature=+crt-static ${*:3}" cargo build --quiet --locked \
