@@ -14,6 +14,7 @@
 //! without the operator: electing, book, inheriting
 //! disruption: faults, upheaval, unrest, scenarios, administrator, tampering
 //! checks: checker, ledger, promises, guarantees, scrutiny
+//! tests: finds, scenarios, regression (on a stage)
 //! ```
 //!
 //! docs/internals/simulator.md lists the ranges of seeds, and the variables that select them.
@@ -66,6 +67,7 @@ mod script;
 mod scrutiny;
 mod serving;
 mod settings;
+mod stage;
 mod status;
 mod sweep;
 mod tampering;

@@ -15,10 +15,15 @@ impl World {
     pub(crate) fn remove_group(&mut self) {
         let others = self.settings.groups.len() - 1;
         if self.leaver.is_none() && others > 1 {
-            let (group, stage) = (1 + self.random.below(others), RemovalStage::Draining);
-            self.leaver = Some(Leaver { group, stage });
-            self.say(|| format!("group {} leaves", group + 1));
+            let group = 1 + self.random.below(others);
+            self.begin_removal(group);
         }
+    }
+
+    pub(crate) fn begin_removal(&mut self, group: usize) {
+        let stage = RemovalStage::Draining;
+        self.leaver = Some(Leaver { group, stage });
+        self.say(|| format!("group {} leaves", group + 1));
     }
 
     /// Whether clients of a group are gone because it leaves.

@@ -101,10 +101,7 @@ impl World {
             ["pause"] => self.pause_failover(true),
             ["scale", count] => self.scale(self.instances[cast.0[0]].group, number(count) as usize),
             ["upgrade"] => self.upgrade(),
-            ["heal"] => {
-                self.cuts.clear();
-                self.jams.clear();
-            }
+            ["heal"] => self.heal(),
             [verb @ ("cut" | "lag" | "mute"), some, others] => {
                 for one in cast.of(some) {
                     for other in cast.of(others) {

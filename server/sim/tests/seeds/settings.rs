@@ -27,7 +27,7 @@ impl Shape {
 }
 
 /// The settings of a world whose groups, except a hub, are quorums. Chances are per step, in a thousand.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct QuorumSettings {
     /// Whether a restarted instance keeps its role, as on Kubernetes.
     pub(crate) resumes: bool,
@@ -104,6 +104,8 @@ pub(crate) struct Settings {
     pub(crate) is_for_application: bool,
     /// Whether nothing goes wrong, so that every move is a planned one.
     pub(crate) is_calm: bool,
+    /// Whether a test drives the world. It then has no random writes, checkpoints, sweeps or purges.
+    pub(crate) is_staged: bool,
     /// Number of clients of the application.
     pub(crate) clients: usize,
     pub(crate) delay_ms_max: u64,
@@ -223,6 +225,25 @@ impl Settings {
             clients: random.pick(&[0, 2]),
             sweeps: false,
             ..quorum.for_application().with_fast_links()
+        }
+    }
+
+    /// Returns the settings of a [stage](crate::stage) in Async mode. The first of three groups is a hub.
+    pub(crate) fn for_stage(groups: &[usize]) -> Self {
+        Self {
+            groups: groups.to_vec(),
+            shape: Shape::Star,
+            has_hub: groups.len() == 3,
+            has_relay: false,
+            is_staged: true,
+            step_ms_max: 20,
+            delay_ms_max: 5,
+            databases: 1,
+            segment_bytes: 300,
+            always: true,
+            clients: 0,
+            death: 0,
+            ..Self::rough(&mut Random::new(0)).with_fast_links()
         }
     }
 
@@ -445,6 +466,7 @@ impl Settings {
             sweeps: random.below(4) > 0,
             is_for_application: false,
             is_calm: false,
+            is_staged: false,
             clients: random.pick(&[0, 0, 3]),
         }
     }

@@ -97,6 +97,12 @@ impl World {
         self.say(|| format!("no {channel:?} from {from} to {to} until {until}"));
     }
 
+    /// Ends all cuts and jams.
+    pub(crate) fn heal(&mut self) {
+        self.cuts.clear();
+        self.jams.clear();
+    }
+
     pub(crate) fn is_blocked(&self, channel: Channel, from: usize, to: usize) -> bool {
         self.is_cut(from, to) || self.jams.contains_key(&(channel, from, to))
     }

@@ -46,6 +46,9 @@ impl World {
             drop(database.sync());
         }
         self.observe(at);
+        if self.settings.is_staged {
+            return Ok(());
+        }
         // Checkpoints and unloads take most of the time of a run.
         let is_rare =
             self.is_healing || self.settings.is_for_application || self.settings.shard.is_some();

@@ -206,7 +206,8 @@ impl World {
     pub(crate) fn step(&mut self, ms: u64) -> Result<(), Failure> {
         self.pass(ms);
         let _step = tracing::info_span!("step", ms = self.now_ms).entered();
-        if !self.is_healing && (!self.settings.is_for_application || self.random.below(8) == 0) {
+        let has_workload = !self.is_healing && !self.settings.is_staged;
+        if has_workload && (!self.settings.is_for_application || self.random.below(8) == 0) {
             let commands_max = if self.settings.quorum.is_some() { 7 } else { 4 };
             for _ in 0..self.random.below(commands_max) {
                 let written = self.client();
