@@ -256,6 +256,11 @@ impl Settings {
         }
     }
 
+    /// Whether the world has so few instances that its run is quick.
+    pub(crate) fn is_small(&self) -> bool {
+        self.groups.iter().sum::<usize>() <= 4
+    }
+
     pub(crate) fn has_fast_links(&self) -> bool {
         self.delay_ms_max <= 20 && self.window_bytes >= 64 << 10 && self.batches_max >= 400
     }
