@@ -86,11 +86,34 @@ use report::Report;
 use run::{FIRST_ELECTING, FIRST_SHARDED, Run, settings, trace};
 use sabotage::Sabotage;
 use scenarios::seed_in_turn;
+use settings::Settings;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
+use tandem_support::tier;
 
-/// Default duration of this test in seconds.
-const SECONDS: u64 = 10;
+/// Number of seeds of each kind of world that the full tier runs.
+const SEEDS_PER_KIND: u64 = 5;
+
+/// The first seed of a range, and a condition for the settings of its seeds.
+type Kind = (u64, fn(&Settings) -> bool);
+
+/// The kinds of worlds that run by default.
+const KINDS: &[Kind] = &[
+    (1, |it| it.damage > 0),
+    (1, |it| it.remove > 0 && !it.has_relay),
+    (1, |it| it.remove > 0 && it.has_relay),
+    (1, |it| it.is_for_application && !it.is_calm),
+    (1, |it| it.is_for_application && it.is_calm),
+    (1, |it| it.quorum.is_some() && !it.is_calm),
+    (1, |it| it.quorum.is_some() && it.is_calm),
+    (FIRST_SHARDED, |_| true),
+    (FIRST_ELECTING, |it| {
+        it.elections.is_some_and(|it| it.absence > 0)
+    }),
+    (FIRST_ELECTING, |it| {
+        it.elections.is_some_and(|it| it.needs_upgrade)
+    }),
+];
 
 fn variable(name: &str) -> Option<String> {
     std::env::var(format!("TANDEM_SIM_{name}")).ok()
@@ -117,7 +140,16 @@ fn mixed(turn: u64) -> impl Iterator<Item = u64> {
     std::iter::once(turn).chain(other)
 }
 
-/// Returns the seeds that the variables select.
+/// Returns the first seeds of a kind. They begin with a small world, which is the only one in the quick tier.
+fn seeds_of_kind(&(first, fits): &Kind) -> impl Iterator<Item = u64> + use<> {
+    let all = (first..).filter(move |seed| fits(&settings(*seed)));
+    let small = all.clone().find(|seed| settings(*seed).is_small());
+    let others = all.filter(move |seed| Some(*seed) != small);
+    let count = tier::seeds(SEEDS_PER_KIND) as usize;
+    small.into_iter().chain(others).take(count)
+}
+
+/// Returns the seeds that the variables select, or a fixed list if none is set.
 fn selected() -> Box<dyn Iterator<Item = u64>> {
     let turns = number("FIRST").unwrap_or(1)..;
     let count = |name| number(name).map(|it| it as usize);
@@ -140,13 +172,15 @@ fn selected() -> Box<dyn Iterator<Item = u64>> {
             Some(seed) => Box::new((seed..).take(count)),
             None => Box::new(turns.flat_map(mixed).take(count)),
         }
-    } else {
-        let end = Instant::now() + Duration::from_secs(number("SECONDS").unwrap_or(SECONDS));
+    } else if let Some(seconds) = number("SECONDS") {
+        let end = Instant::now() + Duration::from_secs(seconds);
         Box::new(
             turns
                 .flat_map(mixed)
                 .take_while(move |_| Instant::now() < end),
         )
+    } else {
+        Box::new(KINDS.iter().flat_map(seeds_of_kind))
     }
 }
 
@@ -200,7 +234,10 @@ fn every_seed_converges_and_keeps_acknowledged_writes() {
 
 #[test]
 fn a_seed_always_gives_the_same_run() {
-    for seed in (1..=10).chain([FIRST_SHARDED, FIRST_ELECTING + 5, seed_in_turn(0)]) {
+    let mut seeds = vec![FIRST_SHARDED, seed_in_turn(0), 2, FIRST_ELECTING + 5, 1];
+    seeds.extend(3..=10);
+    seeds.truncate(tier::seeds(seeds.len() as u64) as usize);
+    for seed in seeds {
         let (first, second) = (trace(seed, Sabotage::None), trace(seed, Sabotage::None));
         assert!(first == second, "seed {seed}");
     }

@@ -7,7 +7,9 @@ use crate::report::Report;
 use crate::sabotage::Sabotage;
 use crate::settings::Settings;
 use crate::world::World;
+use tandem_link::Rule;
 use tandem_sim::random::Random;
+use tandem_support::tier;
 
 /// The seeds from this one up to [`FIRST_ELECTING`] are sharded clusters.
 pub(crate) const FIRST_SHARDED: u64 = 1_000_000_000;
@@ -147,12 +149,23 @@ impl Run {
             .map_or(Ok(()), |it| it.step(&mut self.worlds))
     }
 
+    /// Returns the time within which the run has to converge. A run without [`Rule::FirstMap`] is meant to use all of it,
+    /// so the quick tier gives that one a fifth.
+    fn healing_ms_max(&self) -> u64 {
+        if self.worlds[0].sabotage == Sabotage::Without(Rule::FirstMap) {
+            HEALING_MS_MAX / tier::stride() as u64
+        } else {
+            HEALING_MS_MAX
+        }
+    }
+
     /// Runs without faults until everything is equal. Returns the number of steps.
     fn converge(&mut self) -> Result<u64, Failure> {
         self.worlds.iter_mut().for_each(|it| it.is_healing = true);
         let begun_ms = self.worlds[0].now_ms;
         let (mut steps, mut repair_ms) = (0, begun_ms + PATIENCE_MS);
-        while self.worlds[0].now_ms < begun_ms + HEALING_MS_MAX {
+        let until_ms = begun_ms + self.healing_ms_max();
+        while self.worlds[0].now_ms < until_ms {
             self.step()?;
             steps += 1;
             if self.cluster.as_ref().is_none_or(Cluster::is_settled)
