@@ -4,6 +4,7 @@
 //! A failed claim blocks the steps of its group. Any other failure is retried in the next reconcile.
 
 mod rw;
+mod settings;
 mod steps;
 
 use std::sync::Arc;

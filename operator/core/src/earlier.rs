@@ -18,7 +18,7 @@ pub(crate) fn peers_command(peers: Vec<Peer>) -> AdminCommand {
 
 /// Returns the settings to send after `refusal`, if its cause is a default that earlier releases do not accept.
 ///
-/// A key that is removed from `spec.config` is set to its default, and one refused value blocks all other settings.
+/// A key that is removed from `spec.config` is set to its default.
 pub(crate) fn settings_after(
     refusal: &str,
     settings: &BTreeMap<String, String>,

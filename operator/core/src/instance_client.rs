@@ -391,6 +391,13 @@ impl InstanceClient {
         self.call("CONFIG SET", &words).await.map(drop)
     }
 
+    /// Sends `CONFIG GET` for one key.
+    pub(crate) async fn setting(&mut self, key: &str) -> Result<Option<String>, Error> {
+        let reply = self.call("CONFIG GET", &["CONFIG", "GET", key]).await?;
+        let value = reply.as_elements().and_then(|pair| pair.get(1));
+        Ok(value.and_then(Value::as_str).map(str::to_owned))
+    }
+
     /// Sends `DUP`, which changes a duplication.
     pub async fn dup(&mut self, arguments: &[String]) -> Result<(), Error> {
         let arguments = arguments.iter().map(String::as_str);

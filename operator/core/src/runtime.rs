@@ -210,9 +210,14 @@ pub trait Runtime: Send + Sync + 'static {
         Vec::new()
     }
 
-    /// Records that an instance has applied these settings.
-    fn configured(&self, instance: &InstanceName, settings: &BTreeMap<String, String>) {
-        tracing::debug!(%instance, ?settings, "settings applied");
+    /// Records that an instance has applied these settings, except for the keys in `refused`, which has the reasons.
+    fn configured(
+        &self,
+        instance: &InstanceName,
+        settings: &BTreeMap<String, String>,
+        refused: &BTreeMap<String, String>,
+    ) {
+        tracing::debug!(%instance, ?settings, ?refused, "settings applied");
     }
 
     /// Applies the parts of a plan other than steps. Idempotent: every reconcile calls it.

@@ -40,6 +40,8 @@ pub enum ObstacleKind {
     NotRouted,
     /// A key of `spec.config` has no effect, or `spec.tls` in `tandem local`. The resource stays ready.
     ConfigIgnored,
+    /// A running instance refuses a valid setting, and has applied the others. The resource stays ready.
+    SettingRefused,
     /// A volume cannot be resized as specified. The resource stays ready.
     VolumeNotResized,
     /// An instance has no address for external clients. The resource stays ready.
@@ -64,6 +66,7 @@ impl ObstacleKind {
         match self {
             Self::NameTaken => ("NameTaken", ConditionStatus::True, "NotOwned"),
             Self::ConfigRefused => ("ConfigApplied", ConditionStatus::False, "Refused"),
+            Self::SettingRefused => ("ConfigApplied", ConditionStatus::False, "RefusedByInstance"),
             Self::SecretMissing => ("SecretsAvailable", ConditionStatus::False, "Missing"),
             Self::UsersRefused => ("UsersApplied", ConditionStatus::False, "Refused"),
             Self::ConfigIgnored => ("ConfigEffective", ConditionStatus::False, "NoEffect"),
@@ -113,6 +116,7 @@ impl ObstacleKind {
             Self::NotRouted => Some("NotRouted"),
             Self::VolumeNotResized
             | Self::ConfigIgnored
+            | Self::SettingRefused
             | Self::NoExternalAddress
             | Self::CompactionStalled
             | Self::CertificateUnusable

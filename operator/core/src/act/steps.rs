@@ -1,5 +1,6 @@
 //! Translates a step to commands. The claim is read again before each step that carries an epoch.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,6 +15,7 @@ use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Epoch, InstanceId, ServerId};
 
 use super::rw::{self, MoveError};
+use super::settings;
 use crate::error::{BoxError, chain};
 use crate::instance_client::{self, COMMAND_TIMEOUT, InstanceClient, Promotion};
 use crate::mandate::Deposed;
@@ -38,6 +40,9 @@ pub(super) enum StepError {
     Instance(#[from] instance_client::Error),
     #[error(transparent)]
     Move(#[from] MoveError),
+    /// The instance has refused this key, and possibly others. It has applied the rest.
+    #[error("the instance refuses `{key}`: {reason}")]
+    Setting { key: String, reason: String },
     /// The claim has changed since the step was planned.
     #[error("the claim has changed, epoch {epoch} is no longer current")]
     ClaimMoved { epoch: Epoch },
@@ -163,12 +168,20 @@ impl<R: Runtime> StepTask<R> {
             } => Box::pin(self.take_rw(route, from, voters, *is_planned)).await?,
             Step::ReleaseRw { route, .. } => self.own().await?.release_rw(route).await?,
             Step::ForwardRw { route, .. } => self.own().await?.set_route(route).await?,
-            Step::Configure { settings, .. } => {
-                self.own().await?.configure(settings).await?;
-                self.runtime.configured(self.step.instance(), settings);
-            }
+            Step::Configure { settings, .. } => Box::pin(self.configure(settings)).await?,
         }
         Ok(done)
+    }
+
+    async fn configure(&self, wanted: &BTreeMap<String, String>) -> Result<(), StepError> {
+        let mut client = self.own().await?;
+        let mut refused = settings::apply(&mut client, wanted).await?;
+        self.runtime
+            .configured(self.step.instance(), wanted, &refused);
+        match refused.pop_first() {
+            Some((key, reason)) => Err(StepError::Setting { key, reason }),
+            None => Ok(()),
+        }
     }
 
     async fn promote(

@@ -1,4 +1,4 @@
-//! State history of the containers: how long each has been in its current state.
+//! State history of the containers: how long each has been in its current state, and which settings it was given.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -6,7 +6,8 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use tandem_api::InstanceName;
 use tandem_operator_core::runtime::InstanceView;
-use tandem_plan::Process;
+use tandem_plan::fleet::Fleet;
+use tandem_plan::{Obstacle, ObstacleKind, Process};
 
 use super::pods::{PodView, RunState};
 
@@ -19,6 +20,14 @@ struct ContainerRun {
     /// Whether it was already running when the operator first saw it.
     predates_operator: bool,
     settings: BTreeMap<String, String>,
+    /// The latest refusal of each key that has not been applied since.
+    refused: BTreeMap<String, RefusedValue>,
+}
+
+#[derive(Debug)]
+struct RefusedValue {
+    value: String,
+    reason: String,
 }
 
 /// Current run of the container of each instance.
@@ -43,9 +52,11 @@ impl RunHistory {
             since: now,
             predates_operator: run_state != RunState::Pending,
             settings: BTreeMap::new(),
+            refused: BTreeMap::new(),
         });
         if run.start_id != start_id {
             run.settings.clear();
+            run.refused.clear();
             run.predates_operator = false;
         }
         if run.start_id != start_id || run.run_state != run_state {
@@ -78,12 +89,52 @@ impl RunHistory {
         }
     }
 
-    /// Records settings that were applied to the running container of an instance.
-    pub(crate) fn configured(&self, name: &InstanceName, settings: &BTreeMap<String, String>) {
-        if let Some(run) = self.0.lock().get_mut(name) {
-            let settings = settings.iter();
-            let settings = settings.map(|(key, value)| (key.clone(), value.clone()));
-            run.settings.extend(settings);
+    /// Records settings that were sent to the running container of an instance. `refused` has the reason for each key
+    /// that it has not applied.
+    pub(crate) fn configured(
+        &self,
+        name: &InstanceName,
+        settings: &BTreeMap<String, String>,
+        refused: &BTreeMap<String, String>,
+    ) {
+        let mut runs = self.0.lock();
+        let Some(run) = runs.get_mut(name) else {
+            return;
+        };
+        for (key, value) in settings.clone() {
+            if let Some(reason) = refused.get(&key).cloned() {
+                run.refused.insert(key, RefusedValue { value, reason });
+            } else {
+                run.refused.remove(&key);
+                run.settings.insert(key, value);
+            }
         }
+    }
+
+    /// Reports the values that `fleet` still specifies, and that an instance with a pod has refused.
+    pub(crate) fn refusals(
+        &self,
+        fleet: &Fleet,
+        has_pod: impl Fn(&InstanceName) -> bool,
+    ) -> Vec<Obstacle> {
+        let runs = self.0.lock();
+        let mut found: BTreeMap<(&str, &str), Vec<&str>> = BTreeMap::new();
+        for (name, run) in runs.iter() {
+            for (key, RefusedValue { value, reason }) in &run.refused {
+                let due = fleet.settings_to_apply(&run.settings);
+                if due.get(key) == Some(value) && has_pod(name) {
+                    found.entry((key, reason)).or_default().push(name.as_str());
+                }
+            }
+        }
+        let obstacles = found.into_iter().map(|((key, reason), names)| Obstacle {
+            kind: ObstacleKind::SettingRefused,
+            message: format!(
+                "`{key}` is refused by {}: {reason}. The other settings apply. Change it in spec.config.",
+                names.join(", ")
+            ),
+            cuts_off: false,
+        });
+        obstacles.collect()
     }
 }

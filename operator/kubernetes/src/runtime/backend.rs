@@ -462,8 +462,13 @@ impl Runtime for KubernetesRuntime {
         volumes::unmerged(&self.own(&self.desired()).all_volumes(), unix_ms())
     }
 
-    fn configured(&self, instance: &InstanceName, settings: &BTreeMap<String, String>) {
-        self.runs.configured(instance, settings);
+    fn configured(
+        &self,
+        instance: &InstanceName,
+        settings: &BTreeMap<String, String>,
+        refused: &BTreeMap<String, String>,
+    ) {
+        self.runs.configured(instance, settings, refused);
     }
 
     fn obstacles(&self) -> Vec<Obstacle> {
@@ -477,6 +482,13 @@ impl Runtime for KubernetesRuntime {
             message: format!("{refused} Until then instances keep the configuration they have."),
             cuts_off: false,
         }));
+        // Both kinds have the same condition, which a status can have only once.
+        if desired.refused_config.is_none() {
+            obstacles.extend(
+                self.runs
+                    .refusals(&desired.valid, |it| own.pod(it).is_some()),
+            );
+        }
         obstacles.extend(self.secret_problems.lock().iter().map(|problem| Obstacle {
             kind: ObstacleKind::SecretMissing,
             message: problem.clone(),

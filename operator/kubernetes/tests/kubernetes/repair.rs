@@ -457,6 +457,32 @@ async fn an_invalid_configuration_creates_no_pods_and_keeps_the_running_ones() {
 }
 
 #[tokio::test]
+async fn a_refused_setting_is_reported_for_as_long_as_it_is_specified() {
+    let server = Server::new();
+    let fixture = settled(&server).await;
+    let config = json!({"hz": "20", "maxclients": "50000"});
+    fixture.specify(&json!({"config": config}));
+    let (runtime, instance) = (&fixture.runtime, name("dm-a-0"));
+    runtime.instance(&instance).unwrap();
+    let refused = BTreeMap::from([("maxclients".into(), "too many".into())]);
+    let settings = serde_json::from_value(config).unwrap();
+    runtime.configured(&instance, &settings, &refused);
+
+    let have = runtime.instance(&instance).unwrap().settings;
+    assert_eq!(json!(have), json!({"hz": "20"}));
+    assert_eq!(
+        fixture.problems(ObstacleKind::SettingRefused),
+        [
+            "`maxclients` is refused by dm-a-0: too many. The other settings apply. Change it in spec.config."
+        ]
+    );
+    for config in [json!({"maxclients": "500"}), json!({})] {
+        fixture.specify(&json!({"config": config}));
+        assert!(fixture.problems(ObstacleKind::SettingRefused).is_empty());
+    }
+}
+
+#[tokio::test]
 async fn a_typo_in_a_sidecar_is_reported_and_the_resource_stays_managed() {
     let server = Server::new();
     let fixture = settled(&server).await;

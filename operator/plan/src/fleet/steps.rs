@@ -429,6 +429,11 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
             Some(Event::new(Reason::ResyncRequested, message))
         }
         Step::Configure { instance, settings } => {
+            let attempt = observed.attempts.get(&step.key());
+            // A refused setting is retried for as long as it is specified.
+            if attempt.is_some_and(|it| !it.error.is_empty()) {
+                return None;
+            }
             let keys: Vec<&str> = settings.keys().map(String::as_str).collect();
             Some(Event::new(
                 Reason::SettingsApplied,

@@ -82,6 +82,8 @@ pub fn status(
         ..it.clone()
     }));
     conditions.extend(restored(wanted, seen).map(|it| condition(RestoreFrom::CONDITION, it)));
+    conditions
+        .extend(of_any(wanted, seen, "ConfigApplied").map(|it| condition("ConfigApplied", it)));
     for kind in [Tls::CONDITION, Tls::CERTIFICATE_CONDITION] {
         conditions.extend(of_tls(seen, kind).map(|it| condition(kind, it)));
     }
@@ -271,6 +273,15 @@ fn restored<'a>(wanted: &Sharding, seen: &'a SeenShards) -> Option<Verdict<'a>> 
     } else {
         let name = wanted.shard_name(number);
         (false, &worst.reason, format!("{name}: {}", worst.message))
+    })
+}
+
+/// Returns the verdict of the first shard that has a condition which exists only while there is a problem.
+fn of_any<'a>(wanted: &Sharding, seen: &'a SeenShards, kind: &str) -> Option<Verdict<'a>> {
+    seen.iter().find_map(|(number, shard)| {
+        let found = shard.condition(kind)?;
+        let message = format!("{}: {}", wanted.shard_name(*number), found.message);
+        Some((false, found.reason.as_str(), message))
     })
 }
 
