@@ -2397,6 +2397,8 @@ spec:
             - message: restoreFrom cannot change; to restore other data, create a new resource
               rule: has(self.restoreFrom) == has(oldSelf.restoreFrom) && (!has(self.restoreFrom) || self.restoreFrom == oldSelf.restoreFrom)
           status:
+            default:
+              observedGeneration: 0
             description: Status of a resource.
             nullable: true
             properties:
@@ -2443,7 +2445,7 @@ spec:
                 default: []
                 description: |-
                   `Ready`, `Writable`, `Redundant`, `Progressing`, `FailoverBlocked`, and `Paired` in a `DoubleMaster` or
-                  `Connected` in a `HubCluster`; others are present only while there is a problem.
+                  `Connected` in a `HubCluster`; others are present only while there is a problem, or a change is not in effect.
                 items:
                   description: One condition of a resource.
                   properties:

@@ -210,6 +210,8 @@ spec:
             - message: a ShardedCluster duplicates all its partitions; remove spec.databases
               rule: self.source.kind != 'ShardedCluster' || !has(self.databases) || size(self.databases) == 0
           status:
+            default:
+              observedGeneration: 0
             description: Status of a duplication.
             nullable: true
             properties:

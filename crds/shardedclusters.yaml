@@ -4146,6 +4146,8 @@ spec:
             - message: the kind of the shards cannot change; restore a backup into a new resource
               rule: has(self.template.doubleMaster) == has(oldSelf.template.doubleMaster)
           status:
+            default:
+              observedGeneration: 0
             description: Status of a ShardedCluster.
             nullable: true
             properties:
@@ -4173,7 +4175,8 @@ spec:
                   partition has to move. BackedUp: the last backup has succeeded. BackupVerified: so has the last verification.
                   Archived: the log archive is current. Restored: all shards have completed restoreFrom. Grown: the cluster
                   has taken over from growFrom.
-                  Reconciled: present only while the operator fails to read or write an object.
+                  Reconciled: present only while the operator fails to read or write an object. Reconciling: present only until a
+                  change is in effect in all shards.
                 items:
                   description: One condition of a resource.
                   properties:

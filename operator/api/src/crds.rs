@@ -1,7 +1,7 @@
 //! Generates the CRDs.
 
 use kube::CustomResourceExt;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Returns the definition of a kind, and the name of its file under `crds/`.
 pub fn definition<K: CustomResourceExt>() -> serde_json::Result<(String, Value)> {
@@ -9,6 +9,8 @@ pub fn definition<K: CustomResourceExt>() -> serde_json::Result<(String, Value)>
     drop_unknown_formats(&mut crd);
     if let Some(schema) = crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema") {
         default_spec(schema);
+        // For kstatus, with which Helm 4 and Flux wait, a resource without a status is ready.
+        schema["properties"]["status"]["default"] = json!({"observedGeneration": 0});
         let templates = schema.pointer_mut("/properties/spec/properties/template/properties");
         let templates = templates.and_then(Value::as_object_mut).into_iter();
         for template in templates.flat_map(|all| all.values_mut()) {
@@ -82,7 +84,7 @@ mod tests {
         assert!(size < SIZE_MAX_BYTES, "{file} has {size} bytes");
         let version = &crd["spec"]["versions"][0];
         assert_eq!(version["name"], "v1alpha1");
-        assert_eq!(version["subresources"]["status"], serde_json::json!({}));
+        assert_eq!(version["subresources"]["status"], json!({}));
         assert_eq!(version["schema"]["openAPIV3Schema"]["type"], "object");
     }
 }

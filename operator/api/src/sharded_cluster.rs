@@ -152,7 +152,8 @@ pub struct ShardedClusterStatus {
     /// partition has to move. BackedUp: the last backup has succeeded. BackupVerified: so has the last verification.
     /// Archived: the log archive is current. Restored: all shards have completed restoreFrom. Grown: the cluster
     /// has taken over from growFrom.
-    /// Reconciled: present only while the operator fails to read or write an object.
+    /// Reconciled: present only while the operator fails to read or write an object. Reconciling: present only until a
+    /// change is in effect in all shards.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// Generation of the resource that this status describes.

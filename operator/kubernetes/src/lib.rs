@@ -14,6 +14,7 @@
 //! | `watch` | The watches that fill the caches, and their health |
 //! | `write`, `backups` | Writes with backoff; the status of backups |
 //! | `archive`, `restore` | The archiver and its status; `spec.restoreFrom` |
+//! | `reconciling` | The condition by which Helm and Flux wait for a change |
 //! | `runtime` | The implementations of `Runtime` and `ShardRuntime` |
 //! | `controller` | Leader election, one controller per resource, status, events and metrics |
 
@@ -39,6 +40,7 @@ pub mod objects;
 pub mod observe;
 pub mod ownership;
 mod patch;
+mod reconciling;
 pub mod restore;
 pub mod runtime;
 pub mod tls_stage;

@@ -29,7 +29,7 @@ pub struct FleetStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator_lease: Option<String>,
     /// `Ready`, `Writable`, `Redundant`, `Progressing`, `FailoverBlocked`, and `Paired` in a `DoubleMaster` or
-    /// `Connected` in a `HubCluster`; others are present only while there is a problem.
+    /// `Connected` in a `HubCluster`; others are present only while there is a problem, or a change is not in effect.
     #[serde(default)]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     pub conditions: Vec<Condition>,

@@ -190,7 +190,7 @@ function shard({ name, ready, address, partitions }, moves, id, chosen, latest) 
 function sharding({ status: { conditions, shards, moves }, activity }, idOf, chosen) {
   const condition = ({ type, status, message }) =>
     tag("p", {}, tag("b", tone(status === "True"), status === "True" ? `✓ ${type}. ` : `✕ Not ${type.toLowerCase()}. `), message);
-  show("balance", conditions.map(condition));
+  show("balance", conditions.filter(({ type }) => type !== "Reconciling").map(condition));
   show("shards", shards.map((one) => shard(one, moves, idOf(one.name), chosen, activity[one.name]?.latest)));
   const all = Object.entries(activity).flatMap(([name, { failovers }]) =>
     failovers.map((one) => ({ ...one, text: `${name}: ${one.text}` })));

@@ -120,7 +120,7 @@ fn notable(conditions: &[Condition]) -> Vec<&str> {
     let mut messages: Vec<&str> = Vec::new();
     for condition in conditions {
         let is_good = match condition.kind.as_str() {
-            "Progressing" | "FailoverBlocked" => ConditionStatus::False,
+            "Progressing" | "Reconciling" | "FailoverBlocked" => ConditionStatus::False,
             _ => ConditionStatus::True,
         };
         let message = condition.message.as_str();

@@ -64,6 +64,8 @@ impl Publish for Publisher {
         status.operator_lease.clone_from(&self.lease);
         self.runtime.report_backups(&self.status.borrow(), status);
         encryption::report(self.runtime.own(&desired), &self.status.borrow(), status);
+        self.runtime
+            .report_reconciling(&self.status.borrow(), status);
         // A resource that was stopped on purpose must not raise alerts.
         if desired.valid.maintenance.hibernate {
             self.metrics.forget(&self.key);

@@ -39,11 +39,11 @@ use crate::names::{self, FIELD_OWNER, PORT_REDIS, create_params};
 use crate::objects::inheritance::Inheritance;
 use crate::objects::pod::hash;
 use crate::objects::shards::{Cluster, MAP_KEY};
-use crate::ownership;
 use crate::watch::shards::{ShardObject, Shards, Status};
 use crate::watch::world::World;
 use crate::write::failures::{Part, Target};
 use crate::write::writer::Writes;
+use crate::{ownership, reconciling};
 
 /// Minimum interval between the rounds of a growth, each of which makes several requests.
 const GROWTH_INTERVAL: Duration = Duration::from_millis(1500);
@@ -86,6 +86,13 @@ pub(crate) struct KubernetesShards {
     growth_due: Mutex<Instant>,
     credentials: tokio::sync::Mutex<Credentials>,
     applied: Mutex<BTreeMap<u32, Applied>>,
+    /// A shard in which the template was not in effect at the latest observation.
+    behind: Mutex<Option<String>>,
+}
+
+fn applied(cluster: &Cluster, number: u32, live: &ShardObject) -> Applied {
+    let object = cluster.shard(number, live.spec.restore_from.as_ref());
+    (live.uid(), live.metadata.generation, hash(&object))
 }
 
 fn parse(object: &DynamicObject) -> Result<Map, Error> {
@@ -115,6 +122,7 @@ impl KubernetesShards {
             announcer,
             credentials: tokio::sync::Mutex::new(credentials),
             applied: Mutex::default(),
+            behind: Mutex::default(),
         }
     }
 
@@ -285,11 +293,7 @@ impl KubernetesShards {
         cached: Option<Arc<ShardObject>>,
         inheritance: Option<&Inheritance>,
     ) -> Result<(), Error> {
-        let applied = |live: &ShardObject| {
-            let object = cluster.shard(number, live.spec.restore_from.as_ref());
-            (live.uid(), live.metadata.generation, hash(&object))
-        };
-        if cached.is_some_and(|it| self.applied.lock().get(&number) == Some(&applied(&it))) {
+        if cached.is_some_and(|it| self.is_applied(cluster, number, &it)) {
             return Ok(());
         }
         let (desired, kind) = (&cluster.shared, cluster.shard_kind());
@@ -321,8 +325,26 @@ impl KubernetesShards {
             .patch(&name, &parameters().force(), &Patch::Apply(&object))
             .await;
         let written = written.map_err(Error::api("apply", &name))?;
-        self.applied.lock().insert(number, applied(&written));
+        let applied = applied(cluster, number, &written);
+        self.applied.lock().insert(number, applied);
         Ok(())
+    }
+
+    /// Whether neither a shard nor the template has changed since the last write.
+    fn is_applied(&self, cluster: &Cluster, number: u32, live: &ShardObject) -> bool {
+        self.applied.lock().get(&number) == Some(&applied(cluster, number, live))
+    }
+
+    /// Returns the first shard in which the template is not in effect, unless the cluster is paused.
+    fn behind(&self, cluster: &Cluster, own: &BTreeMap<u32, Arc<ShardObject>>) -> Option<String> {
+        let is_current = |number: &u32| {
+            let live = own.get(number);
+            live.is_some_and(|it| {
+                self.is_applied(cluster, *number, it) && reconciling::is_in_effect_in(it)
+            })
+        };
+        let number = (0..cluster.wanted.shards).find(|it| !is_current(it))?;
+        (!cluster.shared.valid.pause).then(|| cluster.wanted.shard_name(number))
     }
 
     fn has_grown(&self) -> bool {
@@ -401,7 +423,10 @@ impl KubernetesShards {
 fn external_address(shards: &BTreeMap<u32, Arc<ShardObject>>) -> Option<Address> {
     let mut all = Vec::new();
     for shard in shards.values() {
-        for member in shard.status.as_ref()?.instances().members {
+        let members = shard.status.as_ref()?.instances().members;
+        // The default status of a new shard has no members.
+        members.first()?;
+        for member in members {
             all.push(member.external_address?);
         }
     }
@@ -451,7 +476,9 @@ impl ShardRuntime for KubernetesShards {
             };
             (number, view)
         };
-        Ok(self.own(&cluster).await.into_iter().map(view).collect())
+        let own = self.own(&cluster).await;
+        *self.behind.lock() = self.behind(&cluster, &own);
+        Ok(own.into_iter().map(view).collect())
     }
 
     async fn map(&self) -> Result<Option<Map>, Error> {
@@ -505,8 +532,10 @@ impl ShardRuntime for KubernetesShards {
         self.note("remove", Box::pin(deleted).await)
     }
 
-    fn publish(&self, status: ShardedClusterStatus) {
+    fn publish(&self, mut status: ShardedClusterStatus) {
+        let behind = self.behind.lock().clone();
         self.report.send_if_modified(|report| {
+            reconciling::report_cluster(&report.status, &mut status, behind.as_deref());
             let is_new = report.status != status;
             report.status = status;
             is_new
@@ -515,56 +544,4 @@ impl ShardRuntime for KubernetesShards {
 }
 
 #[cfg(test)]
-mod tests {
-    use futures::future::pending;
-    use kube::client::Body;
-    use tandem_api::{ShardedCluster, SingleMaster};
-    use tandem_operator_core::mandate::{Deposed, Mandate};
-    use tandem_operator_core::runtime::Runtime as _;
-    use tower::BoxError;
-
-    use super::*;
-    use crate::decode::from_json;
-    use crate::desired::Desired;
-    use crate::runtime::backend::KubernetesRuntime;
-
-    /// Returns a cluster whose credentials need no request.
-    fn open_cluster() -> Cluster {
-        let template = json!({"singleMaster": {"auth": {"enabled": false}}});
-        let spec = json!({"shards": 2, "template": template});
-        let mut object = ShardedCluster::new("sc", from_json(&spec).unwrap());
-        object.metadata.namespace = Some("ns".into());
-        object.metadata.uid = Some("u".into());
-        Cluster::read(&object, Sharding::of(&object).unwrap(), "image").unwrap()
-    }
-
-    #[tokio::test]
-    async fn the_runtimes_of_a_cluster_and_of_its_shard_follow_the_mandate() {
-        let silent = tower::service_fn(|_: hyper::Request<Body>| {
-            pending::<Result<hyper::Response<Body>, BoxError>>()
-        });
-        let mandate = Mandate::default();
-        let world = World::with_mandate(kube::Client::new(silent, "ns"), mandate.clone());
-        let cluster = Arc::new(open_cluster());
-        let of_cluster = KubernetesShards::new(
-            Arc::clone(&world),
-            Arc::new(Shards::new()),
-            watch::channel(Arc::clone(&cluster)).1,
-            watch::Sender::default(),
-            Announcer::channel().0,
-        );
-        let mut shard: SingleMaster = from_json(&cluster.shard(0, None)).unwrap();
-        shard.metadata.uid = Some("v".into());
-        let desired = Desired::read(&shard, "image").unwrap();
-        let of_shard = KubernetesRuntime::new(world, desired, Arc::default(), Arc::default());
-        let accesses = [
-            of_cluster.access(&cluster).await.unwrap(),
-            of_shard.access(),
-        ];
-
-        mandate.end();
-        for access in accesses {
-            assert_eq!(access.mandate.confirm().await, Err(Deposed));
-        }
-    }
-}
+mod tests;

@@ -1,10 +1,12 @@
-//! The parts of a status that the planner does not know: volume claims, backups, the archive and the restore.
+//! The parts of a status that the planner does not know: volume claims, backups, the archive, the restore, and
+//! whether the specification is in effect.
 
 use tandem_api::FleetStatus;
+use tandem_operator_core::runtime::Runtime as _;
 
 use super::backend::KubernetesRuntime;
 use crate::observe::volumes;
-use crate::{archive, restore};
+use crate::{archive, reconciling, restore};
 
 impl KubernetesRuntime {
     /// Adds the volume claims to `status`.
@@ -28,6 +30,21 @@ impl KubernetesRuntime {
         if desired.valid.restore_from.is_some() {
             restore::report(stage, previous, status);
         }
+    }
+
+    /// Adds the condition `Reconciling` to `status`, unless the resource is paused or hibernates.
+    pub(crate) fn report_reconciling(&self, previous: &FleetStatus, status: &mut FleetStatus) {
+        let valid = &self.desired().valid;
+        if valid.pause || valid.maintenance.hibernate {
+            return;
+        }
+        reconciling::report(previous, status, |status| {
+            self.instances().into_iter().find_map(|(name, seen)| {
+                let is_member = !name.is_successor() && status.member(name.as_str()).is_some();
+                let due = valid.settings_to_apply(&seen.settings?);
+                (is_member && !due.is_empty()).then(|| name.to_string())
+            })
+        });
     }
 
     /// Continues from the status that an earlier operator has published.

@@ -28,6 +28,7 @@ mod server;
 mod sharded_cluster;
 mod single_master;
 mod validation;
+mod waiting;
 mod watches;
 
 use tandem_api::double_master::ServerIds;

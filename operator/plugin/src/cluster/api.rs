@@ -41,6 +41,11 @@ pub(crate) fn status_of(object: &Resource) -> Result<&FleetStatus, Error> {
     object.status.as_ref().ok_or_else(name)
 }
 
+/// Drops the status that the API server fills in until the operator has reported one.
+fn reported<S: Default + PartialEq>(status: Option<S>) -> Option<S> {
+    status.filter(|it| *it != S::default())
+}
+
 /// Specification fields that the plugin needs.
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -111,9 +116,14 @@ impl Cluster {
     pub(crate) async fn sharded(&self, name: &str) -> Result<Option<Box<ShardedCluster>>, Error> {
         match Box::pin(self.resource(name)).await {
             Err(Error::Sharded(_)) => {
-                let get = async { self.api().get_opt(name).await.map(|it| it.map(Box::new)) };
+                let api = self.api::<ShardedCluster>();
+                let get = async { api.get_opt(name).await.map(|it| it.map(Box::new)) };
                 let found = Box::pin(get).await;
-                found.map_err(Error::api(format!("get shardedclusters/{name}")))
+                let mut found = found.map_err(Error::api(format!("get shardedclusters/{name}")))?;
+                if let Some(object) = &mut found {
+                    object.status = reported(object.status.take());
+                }
+                Ok(found)
             }
             other => other.map(|_| None),
         }
@@ -152,7 +162,10 @@ impl Cluster {
         for kind in kinds::resources() {
             let resources = Api::namespaced_with(self.client.clone(), &self.namespace, &kind);
             match act(resources).await {
-                Ok(resource) => return Ok(resource),
+                Ok(mut resource) => {
+                    resource.status = reported(resource.status.take());
+                    return Ok(resource);
+                }
                 // The response names a missing object, but not a missing kind.
                 Err(kube::Error::Api(status)) if status.is_not_found() => {
                     is_installed |= status.details.is_some_and(|details| details.name == name);
@@ -396,6 +409,14 @@ pub(crate) fn last_seen_ms(event: &Event) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_default_status_of_a_definition_is_not_a_report() {
+        let read = |status: Value| reported(serde_json::from_value::<FleetStatus>(status).ok());
+        let default = json!({"observedGeneration": 0, "conditions": [], "writers": ""});
+        assert_eq!(read(default), None);
+        assert!(read(json!({"observedGeneration": 1})).is_some());
+    }
 
     #[test]
     fn a_report_is_a_key_of_a_config_map() {
