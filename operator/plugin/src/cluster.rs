@@ -2,5 +2,6 @@
 
 pub(crate) mod api;
 mod connect;
+pub(crate) mod helm;
 pub(crate) mod snapshot;
 pub(crate) mod tunnel;

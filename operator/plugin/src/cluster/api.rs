@@ -7,7 +7,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{ConfigMap, Event, PersistentVolumeClaim, Pod, Secret};
 use k8s_openapi::jiff::Timestamp;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams, Preconditions};
+use kube::api::{DeleteParams, ListParams, Preconditions};
 use kube::core::Object;
 use kube::{Api, Client};
 use serde::Deserialize;
@@ -23,7 +23,7 @@ use tandem_operator_core::instance_client::{Access, Identity};
 use tandem_operator_core::resource::kinds;
 use tandem_plan::report::FailoverReport;
 
-use super::connect;
+use super::{connect, helm};
 use crate::args::Target;
 use crate::error::Error;
 
@@ -140,13 +140,12 @@ impl Cluster {
         } else {
             "singleMaster"
         };
-        let change = Patch::Merge(serde_json::json!({"spec": {"template": {kind: change}}}));
+        let change = json!({"spec": {"template": {kind: change}}});
         let (name, api) = (
             object.metadata.name.as_deref().unwrap_or_default(),
             self.api::<ShardedCluster>(),
         );
-        let patched =
-            Box::pin(api.patch(name, &PatchParams::default().validation_strict(), &change)).await;
+        let patched = Box::pin(helm::merge(&api, name, &change)).await;
         let patched = patched.map_err(Error::api(format!("patch shardedclusters/{name}")))?;
         Ok(patched.metadata.generation != object.metadata.generation)
     }
@@ -371,12 +370,8 @@ impl Cluster {
 
     /// Merges a change into the resource.
     pub(crate) async fn patch(&self, name: &str, change: Value) -> Result<Resource, Error> {
-        let change = Patch::Merge(change);
-        let patch = async |resources: Api<Resource>| {
-            // Definitions of an earlier release would drop new fields silently.
-            let parameters = PatchParams::default().validation_strict();
-            resources.patch(name, &parameters, &change).await
-        };
+        let patch =
+            async |resources: Api<Resource>| Box::pin(helm::merge(&resources, name, &change)).await;
         self.of_any_kind("patch", name, patch).await
     }
 }

@@ -1,6 +1,7 @@
 //! Operations that edit the specification and follow the status. The same edit in a manifest has the same effect.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 use tandem_api::FleetStatus;
 use tandem_api::condition::rfc3339;
@@ -13,6 +14,7 @@ use tokio::time::{Instant, sleep};
 use super::request::{POLL_INTERVAL, known};
 use crate::args::{OfInstance, OfResource, Operation};
 use crate::cluster::api::{Cluster, Resource, status_of};
+use crate::cluster::helm;
 use crate::error::Error;
 
 pub(crate) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), Error> {
@@ -206,6 +208,7 @@ async fn edit(
         }
         let change = change(&cluster.resource_or_first_shard(&resource.name).await?)?;
         let has_changed = cluster.patch_template(&object, change).await?;
+        note_release(&object.metadata);
         for (name, generation) in shards {
             view::put(&format!("{name}:\n"));
             let shard = OfResource { name, ..*resource };
@@ -220,7 +223,7 @@ async fn edit(
         return Ok(());
     }
     let deadline = Instant::now() + resource.timeout;
-    let generation = loop {
+    let edited = loop {
         let object = cluster.resource(&resource.name).await?;
         let version = json!({"resourceVersion": object.metadata.resource_version});
         let patch = json!({"metadata": version, "spec": change(&object)?});
@@ -229,10 +232,21 @@ async fn edit(
                 source: kube::Error::Api(status),
                 ..
             }) if status.is_conflict() && Instant::now() < deadline => {}
-            patched => break patched?.metadata.generation.unwrap_or_default(),
+            patched => break patched?.metadata,
         }
     };
+    note_release(&edited);
+    let generation = edited.generation.unwrap_or_default();
     await_change(cluster, resource, generation, is_done).await
+}
+
+fn note_release(edited: &ObjectMeta) {
+    if let Some(release) = helm::release_of(edited) {
+        view::complain(&format!(
+            "note: if the values of the Helm release {release} set the same fields, change them too, or its next \
+             upgrade may undo this\n"
+        ));
+    }
 }
 
 /// Waits until the operator has processed a generation of the resource, and its status is done.
