@@ -2261,8 +2261,6 @@ spec:
               rule: self.sync.durableAcks <= self.replicas
             - message: sync.mode Quorum needs a replica; raise replicas, or set sync.mode to Async
               rule: "!has(self.sync.mode) || self.sync.mode != 'Quorum' || self.replicas > 0"
-            - message: auth cannot be removed; change auth.secretName, or create a new resource
-              rule: "!has(oldSelf.auth) || has(self.auth)"
             - message: externalAccess needs a password; set auth.enabled to true
               rule: "!has(self.externalAccess) || !has(self.auth) || self.auth.enabled"
             - message: tls cannot be removed, and can only be added with tls.allowPlaintext; set that to true, so that clients without TLS keep working
@@ -2850,6 +2848,9 @@ spec:
                 description: "`namespace/name` of the leader election Lease, which the leading operator renews every two seconds."
                 nullable: true
                 type: string
+              passwordByDefault:
+                description: Whether the resource has a generated password without `spec.auth`. Only then can `spec.auth` be removed.
+                type: boolean
               replicas:
                 default: 0
                 description: Number of replicas that follow their primary.
@@ -2946,6 +2947,8 @@ spec:
         - message: "the name must not end in -a, -b, -ro or -rw: Services of another resource have such names"
           optionalOldSelf: true
           rule: "!self.metadata.name.matches('-(a|b|ro|rw)$') || oldSelf.hasValue()"
+        - message: auth cannot be removed, because the resource might then have no password; set auth to {} for a generated one
+          rule: "!has(oldSelf.spec.auth) || has(self.spec.auth) || has(oldSelf.status) && has(oldSelf.status.passwordByDefault) && oldSelf.status.passwordByDefault"
     served: true
     storage: true
     subresources:

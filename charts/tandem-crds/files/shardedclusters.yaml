@@ -2149,8 +2149,6 @@ spec:
                       rule: "!has(self.sync.mode) || self.sync.mode != 'Quorum' || self.replicasPerMaster > 0"
                     - message: serverIds can only be set when the resource is created; restore the previous value (status.serverIds shows it)
                       rule: has(self.serverIds) == has(oldSelf.serverIds)
-                    - message: auth cannot be removed; change auth.secretName, or create a new resource
-                      rule: "!has(oldSelf.auth) || has(self.auth)"
                     - message: externalAccess needs a password; set auth.enabled to true
                       rule: "!has(self.externalAccess) || !has(self.auth) || self.auth.enabled"
                     - message: tls cannot be removed, and can only be added with tls.allowPlaintext; set that to true, so that clients without TLS keep working
@@ -4115,8 +4113,6 @@ spec:
                       rule: self.sync.durableAcks <= self.replicas
                     - message: sync.mode Quorum needs a replica; raise replicas, or set sync.mode to Async
                       rule: "!has(self.sync.mode) || self.sync.mode != 'Quorum' || self.replicas > 0"
-                    - message: auth cannot be removed; change auth.secretName, or create a new resource
-                      rule: "!has(oldSelf.auth) || has(self.auth)"
                     - message: externalAccess needs a password; set auth.enabled to true
                       rule: "!has(self.externalAccess) || !has(self.auth) || self.auth.enabled"
                     - message: tls cannot be removed, and can only be added with tls.allowPlaintext; set that to true, so that clients without TLS keep working

@@ -23,6 +23,12 @@ macro_rules! resource {
             validation = Rule::new("!self.metadata.name.matches('-(a|b|ro|rw)$') || oldSelf.hasValue()")
                 .message("the name must not end in -a, -b, -ro or -rw: Services of another resource have such names")
                 .optional_old_self(true),
+            // Without `auth`, a resource from before generated passwords has none. A rule cannot read the annotation
+            // that marks it, so the operator confirms in the status that it is not such a resource.
+            validation = Rule::new("!has(oldSelf.spec.auth) || has(self.spec.auth) || has(oldSelf.status) && \
+                                    has(oldSelf.status.passwordByDefault) && oldSelf.status.passwordByDefault")
+                .message("auth cannot be removed, because the resource might then have no password; set auth to {} \
+                          for a generated one"),
             printcolumn(name = "Ready", type_ = "string",
                 json_path = r#".status.conditions[?(@.type=="Ready")].status"#)
         )]
@@ -37,8 +43,6 @@ macro_rules! resource {
         )]
         #[serde(rename_all = "camelCase")]
         #[x_kube(
-            validation = Rule::new("!has(oldSelf.auth) || has(self.auth)")
-                .message("auth cannot be removed; change auth.secretName, or create a new resource"),
             validation = Rule::new("!has(self.externalAccess) || !has(self.auth) || self.auth.enabled")
                 .message("externalAccess needs a password; set auth.enabled to true"),
             validation = Rule::new("has(self.tls) == has(oldSelf.tls) || \

@@ -87,6 +87,11 @@ impl Desired {
         (self.tls_stage >= TlsStage::Dialling).then_some(tls)
     }
 
+    /// Whether the resource has a generated password without `spec.auth`. It then has a link secret too.
+    pub(crate) fn has_password_by_default(&self) -> bool {
+        self.valid.link_secret.is_some()
+    }
+
     /// Returns the name of the `ShardedCluster` that the resource is a shard of.
     pub fn cluster(&self) -> Option<&str> {
         let labels = &self.valid.common_metadata.labels;

@@ -28,6 +28,9 @@ pub struct FleetStatus {
     /// `namespace/name` of the leader election Lease, which the leading operator renews every two seconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub operator_lease: Option<String>,
+    /// Whether the resource has a generated password without `spec.auth`. Only then can `spec.auth` be removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub password_by_default: bool,
     /// `Ready`, `Writable`, `Redundant`, `Progressing`, `FailoverBlocked`, and `Paired` in a `DoubleMaster` or
     /// `Connected` in a `HubCluster`; others are present only while there is a problem, or a change is not in effect.
     #[serde(default)]

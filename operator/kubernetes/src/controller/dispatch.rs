@@ -315,6 +315,7 @@ impl<K: Kind> Dispatcher<K> {
             return;
         }
         tracing::warn!(resource = %key, error = message, "invalid specification");
+        status.password_by_default |= is_secured(decoded.meta()) == Some(true);
         refuse(&mut status, generation, "InvalidSpecification", message);
         let api: Api<Decoded<K>> = self.shared.world.api(Some(&key.namespace));
         let tasks = self.writing.entry(key.clone()).or_default();
@@ -383,8 +384,10 @@ impl Start {
                     (reason, sentence(&error))
                 }
             };
-            let generation = self.runtime.desired().valid.generation;
+            let desired = self.runtime.desired();
+            let generation = desired.valid.generation;
             status.send_modify(|status| {
+                status.password_by_default = desired.has_password_by_default();
                 status.observed_generation = generation;
                 refuse(status, generation, reason, message);
             });

@@ -62,6 +62,7 @@ impl Publish for Publisher {
         keep_addresses(&self.status.borrow(), status);
         self.runtime.report_volumes(status);
         status.operator_lease.clone_from(&self.lease);
+        status.password_by_default = desired.has_password_by_default();
         self.runtime.report_backups(&self.status.borrow(), status);
         encryption::report(self.runtime.own(&desired), &self.status.borrow(), status);
         self.runtime

@@ -61,6 +61,35 @@ async fn a_secret_that_the_user_named_is_awaited_and_never_written() {
 }
 
 #[tokio::test]
+async fn the_generated_password_returns_when_auth_is_removed() {
+    let server = Server::new();
+    server.put("doublemasters", "dm", resource(&json!({})));
+    server.put("secrets", "own", secret("password", "second"));
+    let specify = |generation: i64, auth: Value| {
+        let change = json!({"metadata": {"generation": generation}, "spec": {"auth": auth}});
+        server.change("doublemasters", "dm", &change);
+    };
+    with_operator(&server, async |_| {
+        let is_removable = |it: &Server| {
+            let object = it.get("doublemasters", "dm").unwrap();
+            published(it).is_some() && object["status"]["passwordByDefault"] == true
+        };
+        server.wait("auth may be removed", is_removable).await;
+        let generated = published(&server);
+
+        specify(2, json!({"secretName": "own"}));
+        let is_own = |it: &Server| published(it).as_deref() == Some("second");
+        server.wait("the user's password", is_own).await;
+
+        specify(3, Value::Null);
+        server.delete("secrets", "own");
+        let is_back = |it: &Server| published(it) == generated;
+        server.wait("the generated password", is_back).await;
+    })
+    .await;
+}
+
+#[tokio::test]
 async fn own_secrets_are_restored_with_the_values_in_use() {
     let server = Server::new();
     server.put("doublemasters", "dm", resource(&json!({})));

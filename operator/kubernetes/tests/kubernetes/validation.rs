@@ -200,6 +200,18 @@ fn settings_that_are_part_of_the_data_are_immutable() {
     }
 }
 
+#[test]
+fn auth_can_be_removed_only_if_the_resource_then_has_a_generated_password() {
+    let remove = |status: Value| {
+        let mut old = object("dm", json!({"auth": {"secretName": "own"}}));
+        old.status = Some(serde_json::from_value(status).unwrap());
+        validate_cel_update(&object("dm", json!({})), &old).map_err(|errors| errors.to_string())
+    };
+    assert_eq!(remove(json!({"passwordByDefault": true})), Ok(()));
+    let refused = remove(json!({"observedGeneration": 1})).unwrap_err();
+    assert!(refused.contains("auth cannot be removed"), "{refused}");
+}
+
 fn hub(spec: Value) -> HubCluster {
     HubCluster::new("shop", serde_json::from_value(spec).unwrap())
 }

@@ -87,6 +87,7 @@ pub(super) fn build(
         observed_generation: input.fleet.generation,
         observed_at: rfc3339(input.now_ms),
         operator_lease: None,
+        password_by_default: false,
         duplication: None,
         backup: None,
         verification: None,
