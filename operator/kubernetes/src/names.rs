@@ -65,6 +65,8 @@ pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
 /// Label of a node with its zone.
 pub const ZONE: &str = "topology.kubernetes.io/zone";
+/// Annotation of a volume claim: the size and class that the specification had when it was created.
+pub const REQUESTED: &str = "tandem.dev/requested";
 /// Annotation of a volume claim that its instance has left for good: the reason.
 pub const RETIRED: &str = "tandem.dev/retired";
 /// Annotation of a retired claim that may have writes that no instance has: the node that was lost.

@@ -52,6 +52,16 @@ impl Default for Storage {
     }
 }
 
+impl Storage {
+    /// Returns the size and the class as one text, such as `10Gi fast`.
+    pub fn request(&self) -> String {
+        match &self.class_name {
+            Some(class) => format!("{} {class}", self.size),
+            None => self.size.clone(),
+        }
+    }
+}
+
 /// Whether volumes outlive the resource.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ReclaimPolicy {

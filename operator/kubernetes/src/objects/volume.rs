@@ -28,16 +28,17 @@ pub fn volume(
     instance: &DesiredInstance,
     size: String,
 ) -> PersistentVolumeClaim {
-    let class = &desired.template(&instance.group).storage.class_name;
+    let storage = &desired.template(&instance.group).storage;
     let mut metadata = volume_meta(desired, &names::volume(&instance.name), &instance.group);
     let annotations = metadata.annotations.get_or_insert_default();
     annotations.insert(labels::SERVER_ID.into(), instance.server_id.to_string());
+    annotations.insert(names::REQUESTED.into(), storage.request());
     let request = BTreeMap::from([("storage".to_string(), Quantity(size))]);
     PersistentVolumeClaim {
         metadata,
         spec: Some(PersistentVolumeClaimSpec {
             access_modes: Some(vec!["ReadWriteOnce".into()]),
-            storage_class_name: class.clone(),
+            storage_class_name: storage.class_name.clone(),
             resources: Some(VolumeResourceRequirements {
                 requests: Some(request),
                 ..VolumeResourceRequirements::default()

@@ -149,7 +149,10 @@ fn unschedulable(message: &str, volume: Option<&PersistentVolumeClaim>) -> Strin
     }
     if message.contains("unbound") {
         let name = name.unwrap_or("its volume");
-        return format!("{name} is not bound to a volume; check spec.storage.className");
+        return format!(
+            "{name} is not bound to a volume; check spec.storage.className, and delete the claim if it keeps \
+             another class and has never held data"
+        );
     }
     // Drop the scheduler's preemption details.
     let (reason, _) = message.split_once(". ").unwrap_or((message, ""));
@@ -255,7 +258,8 @@ mod tests {
         let unbound = "0/3 nodes are available: pod has unbound immediate PersistentVolumeClaims.";
         assert_eq!(
             why(unbound, Some(&volume)),
-            "cannot be scheduled: data-dm-a-0 is not bound to a volume; check spec.storage.className"
+            "cannot be scheduled: data-dm-a-0 is not bound to a volume; check spec.storage.className, and delete the \
+             claim if it keeps another class and has never held data"
         );
     }
 }

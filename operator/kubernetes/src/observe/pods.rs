@@ -7,7 +7,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use kube::ResourceExt as _;
 use tandem_api::instances::bytes;
 use tandem_api::labels;
-use tandem_plan::{Address, Placement};
+use tandem_plan::{Address, Placement, Trouble};
 
 use super::diagnosis::{condition, diagnose, ended, has_ended, has_lost_readiness, memory_limit};
 use super::volumes::is_retired;
@@ -38,6 +38,16 @@ pub struct PodView {
     /// Client address. The host is empty until one is assigned.
     pub address: Address,
     pub placement: Placement,
+}
+
+impl PodView {
+    /// Marks a pod whose claim is superseded as outdated and unable to run, so that it is replaced at once.
+    pub(crate) fn await_new_claim(&mut self) {
+        let why = "its claim was never bound, and is being replaced".into();
+        self.placement.trouble = Some(Trouble::Unschedulable { why });
+        self.placement.outdated = Some("volume".into());
+        self.placement.resizable = false;
+    }
 }
 
 /// Observes a pod. `node` is `None` if nodes cannot be listed or the pod is not scheduled, and `Some(None)` if its node

@@ -82,6 +82,30 @@ pub(crate) fn is_bound(volume: &PersistentVolumeClaim) -> bool {
         .is_some_and(|it| it.volume_name.is_some())
 }
 
+/// Whether a claim has never had a volume, and was created for another class or size than the specified one. Neither
+/// can be changed before a claim is bound, so only a new claim helps.
+pub(crate) fn is_superseded(volume: &PersistentVolumeClaim, desired: &Desired) -> bool {
+    let name = volume.metadata.name.as_deref().unwrap_or_default();
+    let (Some(spec), Some(storage)) = (&volume.spec, storage_of(name, desired)) else {
+        return false;
+    };
+    let phase = volume.status.as_ref().and_then(|it| it.phase.as_deref());
+    let is_pending = phase == Some("Pending") && !is_bound(volume);
+    // A claim of the user, or a restored one, may be about to get a volume with data.
+    let has_source =
+        spec.data_source.is_some() || spec.data_source_ref.is_some() || spec.selector.is_some();
+    let is_unused_own = annotation(volume, labels::SERVER_ID).is_some()
+        && annotation(volume, labels::EPOCH).is_none();
+    if !is_pending || has_source || !is_unused_own {
+        return false;
+    }
+    // Admission can set or change the class of a claim, so it counts only for one of a release without the annotation.
+    match annotation(volume, names::REQUESTED) {
+        Some(requested) => requested != storage.request(),
+        None => storage.class_name.is_some() && storage.class_name != spec.storage_class_name,
+    }
+}
+
 /// Returns the time since a claim took part in a move that may not have helped.
 pub(crate) fn since_move_ms(volume: &PersistentVolumeClaim, now_ms: u64) -> Option<u64> {
     let at_ms: u64 = annotation(volume, names::MOVED_AT)?.parse().ok()?;

@@ -229,6 +229,10 @@ impl KubernetesRuntime {
         let revision = specification.revision(name).unwrap_or(&none);
         let node = self.own(desired).node_of(pod);
         let mut found = observe_pod(pod, node, volume.as_deref(), revision);
+        let claim = volume.as_deref().filter(|_| found.placement.node.is_none());
+        if claim.is_some_and(|it| volumes::is_superseded(it, desired)) {
+            found.await_new_claim();
+        }
         self.pins
             .locate(&self.world, pod, volume.as_ref(), &mut found.placement);
         places::describe_successor(self.own(desired), name, pod, &mut found.placement);

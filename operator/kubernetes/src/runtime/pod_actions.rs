@@ -64,10 +64,15 @@ impl PodActions<'_> {
             }
         }
         self.ensure_prerequisites().await?;
-        let claim = volumes::current(&own.all_volumes(), name);
-        if own.is_used_by_successor(&claim) {
-            return Err(Error::VolumeInUse { name: claim });
-        }
+        let claim = loop {
+            let claim = volumes::current(&own.all_volumes(), name);
+            if own.is_used_by_successor(&claim) {
+                return Err(Error::VolumeInUse { name: claim });
+            }
+            if !self.retire_if_superseded(&claim).await? {
+                break claim;
+            }
+        };
         self.ensure_volume(instance, claim.clone()).await?;
         let mut pod = objects::pod(self.own.desired, instance);
         mount(&mut pod, &names::volume(name), claim);
@@ -141,12 +146,35 @@ impl PodActions<'_> {
                 .await?;
         }
         let claim = volumes::of_successor(&self.own.all_volumes(), name);
+        if self.retire_if_superseded(&claim).await? {
+            return Ok(());
+        }
         tracing::info!(instance = %name, %claim, ?avoid, "creating a successor");
         self.ensure_volume(instance, claim.clone()).await?;
         let mut pod = objects::pod(self.own.desired, &successor);
         mount(&mut pod, &names::volume(&successor.name), claim);
         avoidance::avoid(&mut pod, avoid);
         self.create("Pod", successor.name.to_string(), &pod).await
+    }
+
+    /// Retires a claim that no pod mounts if it is superseded, and returns whether it was.
+    async fn retire_if_superseded(self, name: &str) -> Result<bool, Error> {
+        let desired = self.own.desired;
+        let claim = self.own.volumes().remove(name);
+        let Some(claim) = claim.filter(|it| volumes::is_superseded(it, desired)) else {
+            return Ok(false);
+        };
+        tracing::info!(claim = name, "retiring a claim that was never bound");
+        let target = Target::new("PersistentVolumeClaim", name, Part::Metadata);
+        // The version makes the write fail if the claim has been bound meanwhile.
+        let change = json!({"metadata": {
+            "resourceVersion": claim.metadata.resource_version,
+            "annotations": {RETIRED: "it was never bound, and spec.storage has changed"},
+        }});
+        self.writes
+            .merge(desired, &target, &claim.metadata, change)
+            .await?;
+        Ok(true)
     }
 
     /// Whether a claim has a volume that is not pinned to a node.

@@ -153,6 +153,10 @@ impl Writes {
             Ok(object) => {
                 let stored = serde_json::to_value(&object).unwrap_or_default();
                 self.world.cache_response(&desired.key, target.kind, object);
+                // A version in the patch is a precondition, and the write has raised it.
+                if let Some(metadata) = change["metadata"].as_object_mut() {
+                    metadata.remove("resourceVersion");
+                }
                 // The API server normalises quantities, so sizes cannot be compared as text. Admission may rewrite a CronJob.
                 if target.part != Part::Size
                     && target.kind != "CronJob"

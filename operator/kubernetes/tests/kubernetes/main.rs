@@ -27,6 +27,7 @@ mod secrets;
 mod server;
 mod sharded_cluster;
 mod single_master;
+mod unbound;
 mod validation;
 mod waiting;
 mod watches;

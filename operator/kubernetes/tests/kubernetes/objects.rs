@@ -281,6 +281,7 @@ fn a_volume_identifies_its_data_and_is_retained_by_default() {
             argocd.argoproj.io/sync-options: Prune=false,Delete=false
             tandem.dev/kind: DoubleMaster
             tandem.dev/owner: 00000000-0000-0000-0000-000000000001
+            tandem.dev/requested: 3Gi fast
             tandem.dev/server-id: "2"
           labels:
             app.kubernetes.io/instance: dm

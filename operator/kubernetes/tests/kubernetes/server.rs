@@ -227,6 +227,10 @@ impl Server {
                 if !uid.is_null() && *uid != object["metadata"]["uid"] {
                     return (422, failure(422, "Invalid"));
                 }
+                let version = &body["metadata"]["resourceVersion"];
+                if !version.is_null() && *version != object["metadata"]["resourceVersion"] {
+                    return (409, failure(409, "Conflict"));
+                }
                 merge(&mut object, &body);
                 (200, self.store(path, Some(object)))
             }
