@@ -10,7 +10,7 @@ use super::files::{documents, root};
 pub(crate) const KUBERNETES: &str = "1.36.3";
 
 /// Runs the program in `HELM`, or else the one on `PATH`.
-fn run(words: &[&str]) -> Output {
+pub(crate) fn run(words: &[&str]) -> Output {
     Command::new(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()))
         .args(words)
         .current_dir(root())

@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::apps::v1::Deployment;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
+use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Secret};
 use kube::ResourceExt as _;
-use serde_json::json;
-use tandem_api::DoubleMaster;
+use serde_json::{Value, json};
+use tandem_api::{DoubleMaster, FleetStatus};
 use tandem_e2e::client::Client;
 use tandem_e2e::cluster::deployed::usual_spec;
+use tandem_e2e::cluster::operator::install_definitions;
 use tandem_e2e::cluster::{Operator, Single, Stage, pod_address, wait_until};
 
 use super::files::{between, read};
@@ -32,12 +33,18 @@ struct Release<'a> {
 }
 
 impl Release<'_> {
-    fn helm(&self, words: &[&str]) -> String {
+    /// Adds the options that select the cluster and the namespace.
+    fn located<'a>(&'a self, words: &[&'a str]) -> Vec<&'a str> {
         let mut words = [words, &["--namespace", self.stage.namespace()]].concat();
         if let Some(kubeconfig) = self.stage.cluster().kubeconfig() {
             words.extend(["--kubeconfig", kubeconfig.to_str().unwrap()]);
         }
-        helm::succeed(&words)
+        words
+    }
+
+    #[track_caller]
+    fn helm(&self, words: &[&str]) -> String {
+        helm::succeed(&self.located(words))
     }
 
     fn definitions(&self) {
@@ -196,5 +203,134 @@ fn a_database_with_the_values_of_the_guide_passes_its_test_and_outlives_its_rele
         database.service("rw")?.ask::<String>(&["GET", "kept"])?,
         "1"
     );
+    Ok(())
+}
+
+/// The release `dm` of the database chart. Only Helm 4 waits for a custom resource.
+struct Database<'a> {
+    release: Release<'a>,
+    single: Single<'a>,
+    is_awaited: bool,
+}
+
+impl<'a> Database<'a> {
+    fn named(stage: &'a Stage) -> Self {
+        Self {
+            release: Release { stage },
+            single: Single::named(stage),
+            is_awaited: !helm::succeed(&["version", "--short"]).starts_with("v3."),
+        }
+    }
+
+    /// Installs or upgrades the release, with `set` besides the usual values. Returns Helm's error, if any.
+    fn upgrade(&self, set: &str, timeout: &str) -> Option<String> {
+        let usual = helm::set_json(&json!({
+            "spec.replicas": 1,
+            "spec.failover": usual_spec()["failover"],
+            "spec.resources.requests.cpu": "10m",
+        }));
+        let chart = ["upgrade", "--install", "dm", "charts/tandem-database"];
+        let options = [&usual, "--set", set, "--wait", "--timeout", timeout];
+        let output = helm::run(&self.release.located(&[&chart[..], &options].concat()));
+        (!output.status.success()).then(|| String::from_utf8_lossy(&output.stderr).into())
+    }
+
+    fn change(&self, set: &str) -> Result<()> {
+        assert_eq!(self.upgrade(set, "4m"), None, "{set}");
+        self.settle()
+    }
+
+    /// Makes a change that cannot take effect.
+    fn change_in_vain(&self, set: &str) {
+        let error = self.upgrade(set, "3s");
+        assert_eq!(error.is_some(), self.is_awaited, "{set}: {error:?}");
+        assert!(
+            error.as_ref().is_none_or(|it| it.contains("not ready")),
+            "{error:?}"
+        );
+    }
+
+    fn roll_back(&self) -> Result<()> {
+        self.release
+            .helm(&["rollback", "dm", "--wait", "--timeout", "4m"]);
+        self.settle()
+    }
+
+    /// Waits until the change is in effect. If Helm has waited, no pod is left to replace.
+    fn settle(&self) -> Result<()> {
+        if self.is_awaited {
+            let status = self.single.status()?;
+            assert!(!status.holds("Progressing"), "{:?}", status.conditions);
+        }
+        let is_done = |it: &FleetStatus| it.holds("Ready") && !it.holds("Reconciling");
+        let settled = self
+            .single
+            .wait_until("the change is in effect", READY_LIMIT, is_done);
+        settled.map(drop)
+    }
+
+    /// Logs in with the password that clients are given, and returns it.
+    fn log_in(&self) -> Result<&'static str> {
+        let secret: Secret = self.release.stage.get("dm-connection")?;
+        let password = secret.data.unwrap_or_default().remove("password");
+        let password = String::from_utf8(password.context("no password")?.0)?.leak();
+        self.single.use_password(password);
+        Ok(password)
+    }
+
+    fn setting(&self, key: &str) -> Result<String> {
+        let instance = self.single.instance("dm-a-0")?;
+        let (_, value): (String, String) = instance.ask(&["CONFIG", "GET", key])?;
+        Ok(value)
+    }
+
+    fn requested_cpu(&self) -> Result<Value> {
+        Ok(json!(self.single.object()?.spec.resources)["requests"]["cpu"].clone())
+    }
+}
+
+#[test]
+#[ignore = "needs a cluster and helm"]
+fn helm_corrects_resizes_and_rolls_back_a_database() -> Result<()> {
+    let stage = Stage::begin("charts: changes of a database")?;
+    install_definitions(&stage)?;
+    let database = Database::named(&stage);
+    let single = &database.single;
+
+    stage.says("a misspelt storage class is corrected");
+    database.change_in_vain("spec.storage.className=standrad");
+    let _operator = Operator::install_with(&stage, &["replicas=1"])?;
+    stage.wait_for_count::<Pod>("tandem.dev/resource=dm", 2, READY_LIMIT)?;
+    database.change("")?;
+    let generated = database.log_in()?;
+    let default_clients = database.setting("maxclients")?;
+
+    stage.says("an upgrade follows a resize");
+    stage.kubectl_tandem_says(&["resize", "dm", "--requests", "cpu=20m"])?;
+    assert_eq!(database.requested_cpu()?, "20m");
+    database.change("spec.resources.requests.cpu=30m")?;
+    assert_eq!(database.requested_cpu()?, "30m");
+
+    stage.says("a refused setting blocks no other");
+    database.change_in_vain("spec.config.maxclients=4000000000,spec.config.hz=20");
+    single.wait_until("the key is named", READY_LIMIT, |status| {
+        let condition = status.condition("ConfigApplied");
+        condition.is_some_and(|it| it.message.contains("`maxclients` is refused by dm-a-0"))
+    })?;
+    assert_eq!(database.setting("hz")?, "20");
+    database.change("spec.config.maxclients=500")?;
+    database.change("")?;
+    assert_eq!(single.status()?.condition("ConfigApplied"), None);
+    assert_eq!(database.setting("maxclients")?, default_clients);
+
+    stage.says("a rollback across the first password restores the generated one");
+    database.change("password=second")?;
+    assert_eq!(database.log_in()?, "second");
+    database.roll_back()?;
+    assert_eq!(single.object()?.spec.auth, None);
+    assert_eq!(database.log_in()?, generated);
+    single.wait_until_ready()?;
+    single.use_password("second");
+    assert!(database.setting("hz").is_err());
     Ok(())
 }
