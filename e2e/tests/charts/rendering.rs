@@ -36,6 +36,9 @@ fn the_chart_renders_to_its_fixtures() {
         let folder = "charts/tandem/fixtures";
         let values = format!("{folder}/{name}.values.yaml");
         let rendered = helm::template("charts/tandem", &["--values", &values]);
+        // Helm 4 keeps the blank lines at the end of a document, and Helm 3 does not.
+        let documents: Vec<&str> = rendered.split("\n---\n").map(str::trim_end).collect();
+        let rendered = documents.join("\n---\n") + "\n";
         let fixture = format!("{folder}/{name}.yaml");
         if std::env::var_os("TANDEM_WRITE_FIXTURES").is_some() {
             std::fs::write(root().join(&fixture), &rendered).unwrap();
