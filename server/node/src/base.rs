@@ -2,6 +2,7 @@
 //! thread.
 
 pub(crate) mod allowance;
+pub mod holds;
 pub mod inbox;
 pub mod listener;
 pub(crate) mod live;

@@ -33,6 +33,7 @@ mod feed;
 mod flow;
 mod functions;
 pub(crate) mod hand_over;
+mod holds;
 mod hotkeys;
 mod journal;
 mod keyspace;

@@ -18,6 +18,7 @@ pub mod earlier;
 pub mod error;
 mod flags;
 pub mod hash;
+pub mod hold;
 mod interests;
 mod listener;
 pub mod log;

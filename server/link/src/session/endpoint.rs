@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tandem_lock::Mutex;
 use tandem_proto::InstanceId;
+use tandem_store::hold::HoldPoint;
 
 /// Difference between consecutive run ids of a process. Other instances rely on it.
 const RUN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -113,7 +114,11 @@ pub(crate) fn count(counter: &AtomicU64) {
 
 /// A semaphore with a fixed number of permits.
 #[derive(Debug, Clone)]
-pub struct Permits(Arc<AtomicUsize>);
+pub struct Permits {
+    free: Arc<AtomicUsize>,
+    /// Taking a permit is one step at this point.
+    pub hold_point: HoldPoint,
+}
 
 /// A permit of [`Permits`], released when dropped.
 #[derive(Debug)]
@@ -122,21 +127,26 @@ pub struct Permit(Arc<AtomicUsize>);
 impl Permits {
     /// Creates `count` permits, but at least one.
     pub fn new(count: usize) -> Self {
-        Self(Arc::new(AtomicUsize::new(count.max(1))))
+        Self {
+            free: Arc::new(AtomicUsize::new(count.max(1))),
+            hold_point: HoldPoint::default(),
+        }
     }
 
     /// Whether a permit is free.
     pub fn is_free(&self) -> bool {
-        self.0.load(Ordering::Acquire) > 0
+        self.free.load(Ordering::Acquire) > 0 && self.hold_point.is_open()
     }
 
     /// Takes a permit if one is free.
     pub fn take(&self) -> Option<Permit> {
         let take = |free: usize| free.checked_sub(1);
-        let taken = self
-            .0
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, take);
-        taken.ok().map(|_| Permit(Arc::clone(&self.0)))
+        self.free
+            .fetch_update(Ordering::AcqRel, Ordering::Acquire, take)
+            .ok()?;
+        let permit = Permit(Arc::clone(&self.free));
+        self.hold_point.begin()?;
+        Some(permit)
     }
 }
 

@@ -2,9 +2,11 @@
 
 use super::context::Context;
 use super::flow::Flow;
+use super::holds;
 use super::long_read::{Attempt, LongRead};
 use super::resolve::database;
 use super::step::Step;
+use crate::base::holds::Task;
 use crate::report::info;
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
@@ -173,16 +175,19 @@ fn set(server: &Server, pairs: &[(&str, &str)], edits: &mut Vec<Edit>) -> Result
     Ok(effect)
 }
 
-const DEBUG_HELP: [&str; 9] = [
+const DEBUG_HELP: [&str; 12] = [
     "DEBUG <subcommand> [<arg> ...]. Subcommands are:",
     "CHECKPOINT: writes a checkpoint of all databases.",
     "CUT-LINKS milliseconds: interrupts replication, as a network partition would.",
     "DIGEST: returns a hash of all data.",
     "ERROR text: returns this error.",
+    "HOLD task: keeps a background task from running, for tests.",
     "LOG text: writes a line to the server's log.",
     "OBJECT key: describes how a key is stored.",
+    "RELEASE task: lets a held task run again.",
     "SET-ACTIVE-EXPIRE 0|1: disables or enables the removal of expired keys.",
     "SLEEP seconds: delays the reply.",
+    "STEP task: runs one step of a task, and holds it.",
 ];
 
 /// `DEBUG DIGEST`
@@ -262,10 +267,16 @@ fn debug(
             }
             _ => reply.error("ERR value is not an integer between 0 and 600000"),
         },
+        (b"hold", [task]) => return Ok(holds::hold(server, task, reply)),
+        (b"step", [task]) => return Ok(holds::step(server, task, reply)),
+        (b"release", [task]) => holds::release(server, task, reply),
         (b"set-active-expire", [mode]) => {
-            server
-                .sweeping
-                .store(*mode != b"0", std::sync::atomic::Ordering::Relaxed);
+            let expiry = &server.instance.holds[Task::Expiry];
+            if *mode == b"0" {
+                expiry.hold();
+            } else {
+                expiry.release();
+            }
             reply.ok();
         }
         (b"log", [line]) => {

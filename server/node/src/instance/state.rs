@@ -11,6 +11,7 @@ use super::routing::SharedRouting;
 use super::succession::Succession;
 use super::syncer::Syncer;
 use super::tenure::SharedTenure;
+use crate::base::holds::Holds;
 use crate::base::machine::{Machine, uptime_ms};
 use crate::base::memory::Pressure;
 use crate::base::random::random_hex;
@@ -48,6 +49,8 @@ pub struct Instance {
     pub clock: InstanceClock,
     /// Memory pressure, which throttles writers.
     pub(crate) pressure: Pressure,
+    /// The points at which tests hold background tasks.
+    pub holds: Holds,
     /// Certificates for clients and links.
     pub(crate) tls: Tls,
     /// Notifications about the progress of the logs.
@@ -157,6 +160,7 @@ impl Instance {
             succession: Succession::default(),
             clock,
             pressure: Pressure::default(),
+            holds: Holds::default(),
             tls: Tls::default(),
             catalog: StoredCatalog::default(),
             logs: LogNotifier::default(),

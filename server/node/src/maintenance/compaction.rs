@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use tandem_store::background::lower_priority;
 
+use crate::base::holds::Task;
 use crate::state::server::Server;
 
 /// Pause while no database has a step to run.
@@ -15,6 +16,9 @@ pub(crate) fn run(server: &Server) {
     let mut pause = PAUSE;
     while server.upkeep.sleep(pause) {
         pause = PAUSE;
+        let Some(_step) = server.instance.holds[Task::Compaction].begin() else {
+            continue;
+        };
         for database in server.instance.store.opened() {
             if server.upkeep.is_stopped() {
                 return;

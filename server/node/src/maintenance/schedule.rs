@@ -3,6 +3,7 @@
 use super::log_space::Footprint;
 use super::manual_compaction::ManualCompaction;
 use super::{SweepResult, Sweeper, log_space, upkeep};
+use crate::base::holds::Task;
 use crate::base::machine::uptime_ms;
 use crate::instance::identity::{StoredRole, Target};
 use crate::replication::heartbeats;
@@ -129,7 +130,7 @@ impl Scheduler<'_> {
         for database in instance.store.opened() {
             let is_due = is_due && upkeep::is_checkpoint_safe(instance, database);
             if database.wants_checkpoint() || (is_due && self.is_worth_saving(database)) {
-                upkeep::checkpoint(database);
+                upkeep::checkpoint(instance, database);
             }
         }
         server.refresh_link_health();
@@ -140,7 +141,7 @@ impl Scheduler<'_> {
         let is_held = server.paused().is_some()
             || instance.gate() != Gate::Open
             || instance.tenure.has_lapsed(uptime_ms());
-        if server.sweeping.load(Ordering::Relaxed) && !is_held {
+        if !is_held && let Some(_step) = instance.holds[Task::Expiry].begin() {
             let begun = Instant::now();
             let links = server.links().map(AsRef::as_ref);
             let notifier = &server.frontend.notifier;
@@ -199,8 +200,10 @@ impl Scheduler<'_> {
             database.review_origins(&instance.members_of(database.number));
         }
         instance.store.review_remnants();
-        let awaited = std::mem::take(&mut self.awaited).awaited;
-        write_heartbeats(server, &awaited);
+        if let Some(_step) = instance.holds[Task::Heartbeat].begin() {
+            let awaited = std::mem::take(&mut self.awaited).awaited;
+            write_heartbeats(server, &awaited);
+        }
         server.stats.sample_rates();
     }
 }

@@ -82,7 +82,7 @@ impl Sweeper {
         databases.rotate_left(first);
         for database in databases {
             let members = instance.members_of(database.number);
-            self.recall(database, &members, absence);
+            self.recall(instance, database, &members, absence);
             let unsettled = self.unsettled.get(&database.number).into_iter().flatten();
             let overdue = unsettled.filter(|(_, since)| since.elapsed() > absence);
             let replicas = self.replicas.entry(database.number).or_default();
@@ -140,7 +140,13 @@ impl Sweeper {
     }
 
     /// Schedules the expired keys that could not be removed for another check, if that may help.
-    fn recall(&mut self, database: &Arc<Database>, members: &[ServerId], absence: Duration) {
+    fn recall(
+        &mut self,
+        instance: &Instance,
+        database: &Arc<Database>,
+        members: &[ServerId],
+        absence: Duration,
+    ) {
         let now = Instant::now();
         let latest = RECHECK.1.min(absence / 4);
         let times = self.recalls.entry(database.number);
@@ -155,7 +161,7 @@ impl Sweeper {
         let stayed = database.recall();
         let pause = RECHECK.0.max(RECHECK_PER_KEY * stayed as u32);
         if now >= times.1 && stayed > RETAINED_MAX {
-            checkpoint(database);
+            checkpoint(instance, database);
         }
         *times = (now + pause, now + latest.max(pause));
         self.note_unsettled(database, members, now);

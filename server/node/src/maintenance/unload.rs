@@ -144,7 +144,7 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> O
         if unsaved.is_slow_to_replay(database.unsaved_log())
             && is_checkpoint_safe(instance, database)
         {
-            checkpoint(database);
+            checkpoint(instance, database);
         }
         if unsaved.is_worth_writing(0, database.unsaved_log()) {
             worthy.push((unsaved.dirty, database));
@@ -155,10 +155,12 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> O
     if is_short && total.dirty > budget / DIRTY_PART {
         worthy.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
         match worthy.first() {
-            Some((most, database)) if *most >= budget / SMALL_PART => checkpoint(database),
+            Some((most, database)) if *most >= budget / SMALL_PART => {
+                checkpoint(instance, database);
+            }
             Some((most, _)) => {
                 let many = worthy.iter().take_while(|(bytes, _)| *bytes >= most / 2);
-                small.begin(many.map(|(_, database)| *database));
+                small.begin(instance, many.map(|(_, database)| *database));
             }
             None => {}
         }

@@ -1,6 +1,7 @@
 //! Maintenance tasks: checkpoints, purging of logs and supervision of clocks.
 
 use super::log_space::LARGE_PART;
+use crate::base::holds::Task;
 use crate::base::machine::wall_ms;
 use crate::instance::Instance;
 use crate::instance::identity::StoredRole;
@@ -13,6 +14,7 @@ use tandem_lock::Mutex;
 use tandem_merge::stamp::ms_of;
 use tandem_store::background::lower_priority;
 use tandem_store::database::Retention;
+use tandem_store::hold::HoldPoint;
 use tandem_store::{Database, Lsn};
 
 /// Length of log below which it is not worth ending segments early.
@@ -54,19 +56,21 @@ pub(super) fn is_checkpoint_safe(instance: &Instance, database: &Database) -> bo
 }
 
 /// Starts a checkpoint in a separate thread, unless one is in progress or has just failed.
-pub fn checkpoint(database: &Arc<Database>) {
-    if !database.is_ready_for_checkpoint() {
+pub fn checkpoint(instance: &Instance, database: &Arc<Database>) {
+    let point = &instance.holds[Task::Checkpoint];
+    if !database.is_ready_for_checkpoint() || !point.is_open() {
         return;
     }
     let writing = Arc::clone(database);
+    let shared_point = point.clone();
     let started = std::thread::Builder::new()
         .name("tandem-checkpoint".to_owned())
         .spawn(move || {
             lower_priority();
-            write_checkpoint(&writing);
+            write_checkpoint(&writing, &shared_point);
         });
     if started.is_err() {
-        write_checkpoint(database);
+        write_checkpoint(database, point);
     }
 }
 
@@ -86,20 +90,27 @@ impl Checkpoints {
     }
 
     /// Replaces the queue with these databases, which are checkpointed in order.
-    pub(super) fn begin<'d>(&mut self, databases: impl Iterator<Item = &'d Arc<Database>>) {
+    pub(super) fn begin<'d>(
+        &mut self,
+        instance: &Instance,
+        databases: impl Iterator<Item = &'d Arc<Database>>,
+    ) {
+        let point = &instance.holds[Task::Checkpoint];
         let waiting = databases.filter(|one| one.is_ready_for_checkpoint());
         *self.queue.lock() = waiting.cloned().collect();
         for _ in Arc::strong_count(&self.queue)..=Self::THREADS {
             let queue = Arc::clone(&self.queue);
             let next = move || queue.lock().pop_front();
+            let shared_point = point.clone();
             let thread = std::thread::Builder::new().name("tandem-checkpoint".to_owned());
             let started = thread.spawn(move || {
                 lower_priority();
-                std::iter::from_fn(next).for_each(|database| write_checkpoint(&database));
+                std::iter::from_fn(next)
+                    .for_each(|database| write_checkpoint(&database, &shared_point));
             });
             if started.is_err() {
                 let first = self.queue.lock().pop_front();
-                first.inspect(|database| write_checkpoint(database));
+                first.inspect(|database| write_checkpoint(database, point));
             }
         }
     }
@@ -111,7 +122,8 @@ impl Drop for Checkpoints {
     }
 }
 
-fn write_checkpoint(database: &Database) {
+fn write_checkpoint(database: &Database, point: &HoldPoint) {
+    let Some(_step) = point.begin() else { return };
     if let Err(error) = database.checkpoint() {
         tracing::warn!(
             error = &error as &dyn std::error::Error,
@@ -125,6 +137,7 @@ fn write_checkpoint(database: &Database) {
 /// them.
 pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> Lsn, keep: Retention) {
     shorten_logs(instance);
+    let purge = instance.holds[Task::Purge].begin();
     for database in instance.store.opened() {
         if database.log.is_full() && database.flush_all().is_ok() {
             tracing::info!(
@@ -135,10 +148,13 @@ pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> Lsn, keep:
         // Log that is needed for recovery cannot be purged, so a short limit requires frequent
         // checkpoints.
         if keep.bytes_max > 0 && database.unsaved_log() > keep.bytes_max / 2 {
-            checkpoint(database);
+            checkpoint(instance, database);
         }
         if instance.is_short_of_space() {
-            free_log(database);
+            free_log(instance, database);
+        }
+        if purge.is_none() {
+            continue;
         }
         match database.purge(horizon(database), keep) {
             Ok((0, _)) => {}
@@ -175,7 +191,7 @@ fn shorten_logs(instance: &Instance) {
         if segment_bytes(database) >= SHARE_BYTES_MIN && !database.log.is_full() {
             database.begin_segment();
         }
-        checkpoint(database);
+        checkpoint(instance, database);
     }
 }
 
@@ -189,7 +205,7 @@ fn segment_bytes(database: &Database) -> u64 {
 }
 
 /// Makes a log purgeable, for a full volume: ends its segment, and writes a checkpoint after it.
-fn free_log(database: &Arc<Database>) {
+fn free_log(instance: &Instance, database: &Arc<Database>) {
     if segment_bytes(database) >= SEGMENT_BYTES_MIN && !database.log.is_full() {
         database.begin_segment();
         drop(database.sync());
@@ -200,6 +216,6 @@ fn free_log(database: &Arc<Database>) {
         .last()
         .map_or(Lsn::ZERO, |it| it.base);
     if database.replay_from() < newest || database.has_shrunk() {
-        checkpoint(database);
+        checkpoint(instance, database);
     }
 }

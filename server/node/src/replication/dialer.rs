@@ -4,6 +4,7 @@ use super::receive;
 use super::receive::LinkEnd;
 use super::shared::Shared;
 use super::upstream::{LinkSpec, Upstream};
+use crate::base::holds::Task;
 use crate::base::machine::now;
 use crate::base::random::random_u64;
 use crate::base::tasks::boxed;
@@ -99,6 +100,8 @@ pub(super) fn adjust(shared: &Arc<Shared>) -> Vec<Arc<Upstream>> {
 const STEADY: Duration = Duration::from_secs(1);
 /// Delay after a refusal.
 const REFUSED_WAIT: Duration = Duration::from_secs(2);
+/// Interval at which a link checks whether it is still held.
+const HELD_WAIT: Duration = Duration::from_millis(10);
 
 /// Dials repeatedly until stopped.
 pub(super) fn begin(upstream: &Arc<Upstream>, shared: &Arc<Shared>) {
@@ -112,6 +115,9 @@ pub(super) fn begin(upstream: &Arc<Upstream>, shared: &Arc<Shared>) {
 async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64) {
     let mut backoff = Backoff::default();
     loop {
+        while shared.instance.holds[Task::Dial].begin().is_none() {
+            tokio::time::sleep(HELD_WAIT).await;
+        }
         let Some(upstream) = upstream.upgrade() else {
             return;
         };

@@ -11,6 +11,7 @@ use super::upstream::{Request, Upstream};
 use super::voter_links::VoterLinks;
 use super::wire::WireError;
 use super::{reservations, scan};
+use crate::base::holds::Task;
 use crate::base::live::LiveSet;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::{now, uptime_ms};
@@ -110,7 +111,8 @@ impl Shared {
     pub(crate) fn new(instance: Arc<Instance>, frontend: Arc<Frontend>) -> Self {
         let reservations = reservations::load(&instance);
         let full_resyncs_max = instance.config.read().max_rsync_parallel_num as usize;
-        let endpoint = Endpoint::new(random_u64(), reservations, full_resyncs_max);
+        let mut endpoint = Endpoint::new(random_u64(), reservations, full_resyncs_max);
+        endpoint.full_resyncs.hold_point = instance.holds[Task::FullResync].clone();
         let endpoint = endpoint.with_quorum(Arc::clone(&instance.quorum));
         let directory = instance.config.read().dir.clone();
         let conflict_added = Arc::new(Notify::new());

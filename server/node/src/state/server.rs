@@ -35,7 +35,7 @@ use crate::stats::latency::{Latency, LatencyEvent};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_config::CommandNames;
@@ -87,8 +87,6 @@ pub struct Server {
     pub(crate) eviction: EvictionState,
     /// State of `FAILOVER`.
     pub failover: Failover,
-    /// Whether expired keys are removed (`DEBUG SET-ACTIVE-EXPIRE`).
-    pub sweeping: AtomicBool,
     links: OnceLock<Arc<Links>>,
     gateway: OnceLock<Arc<Gateway>>,
     pub(crate) runtime: tokio::runtime::Handle,
@@ -133,7 +131,6 @@ impl Server {
             rate_limits: RateLimits::default(),
             eviction: EvictionState::default(),
             failover: Failover::default(),
-            sweeping: AtomicBool::new(true),
             links: OnceLock::new(),
             gateway: OnceLock::new(),
             runtime,
