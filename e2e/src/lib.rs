@@ -1,11 +1,8 @@
 //! Building blocks of the end-to-end tests.
 //!
 //! ```text
-//! process   child processes and scratch directories that never outlive the program
 //! usage     the CPU time and memory of a process
-//! client    the RESP client of the support crate
 //! wait      polls a condition slowly, and reports the last error at the timeout
-//! authority certificates of a story
 //! story     parts of stories: instances, local runtimes, proxies, a ledger
 //! cluster   a Kubernetes cluster for stories, with fault injection
 //! driver    seeds and checks of the fault driver
@@ -15,16 +12,14 @@
 //!
 //! `cluster` and `scale` need the feature `cluster`.
 
-pub mod authority;
 #[cfg(feature = "cluster")]
 pub mod cluster;
 pub mod driver;
 pub mod history;
-pub mod process;
 #[cfg(feature = "cluster")]
 pub mod scale;
 pub mod story;
 pub mod usage;
 pub mod wait;
 
-pub use tandem_support::client;
+pub use tandem_support::{authority, client, process};

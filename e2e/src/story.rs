@@ -8,7 +8,6 @@
 //! server     a plain `tandem server`
 //! local      a `tandem local` with its instances
 //! sharded    the same for a `ShardedCluster`
-//! proxy      a link that is delayed, throttled or cut
 //! http       stand-ins for an object store, an API server and an HTTP proxy
 //! load       many distinct keys, fast
 //! ledger     writers that record each acknowledged write, and the check at the end
@@ -24,7 +23,6 @@ pub mod instance;
 pub mod ledger;
 pub mod load;
 pub mod local;
-pub mod proxy;
 pub mod server;
 pub mod sharded;
 
@@ -34,7 +32,7 @@ pub use ids::IdClients;
 pub use instance::Instance;
 pub use ledger::{Ledger, Writers};
 pub use local::Local;
-pub use proxy::Proxy;
 pub use server::Server;
 pub use sharded::Sharded;
 pub use tandem_support::ports;
+pub use tandem_support::proxy::Proxy;

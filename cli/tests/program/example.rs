@@ -3,16 +3,15 @@
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
+use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
-
-const TIMEOUT: Duration = Duration::from_mins(1);
+use tandem_support::process::ServerProcess;
 
 /// A running `tandem local`. Dropping it stops the instances too.
-struct LocalRuntime(Child);
+struct LocalRuntime(ServerProcess);
 
 impl LocalRuntime {
     /// Starts the runtime and waits until its `-rw` port accepts a write.
@@ -21,22 +20,17 @@ impl LocalRuntime {
         let mut command = tandem(directory, &["local", "--timeout-factor", "10"]);
         command.args(["--base-port", &port.to_string()]);
         command.args(arguments).stdout(Stdio::null());
-        let mut runtime = Self(command.spawn().unwrap());
-        let deadline = Instant::now() + TIMEOUT;
-        while !set(port).is_ok_and(|reply| reply == "+OK\r\n") {
-            assert_eq!(runtime.0.try_wait().unwrap(), None, "the runtime exited");
-            assert!(Instant::now() < deadline, "-rw accepts no writes");
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        let mut runtime = Self(ServerProcess::start(&mut command).unwrap());
+        let write = || Ok((set(port)? == "+OK\r\n").then_some(()));
+        runtime.0.wait_for("a write through -rw", write).unwrap();
         runtime
     }
 }
 
 impl Drop for LocalRuntime {
     fn drop(&mut self) {
-        if matches!(self.0.try_wait(), Ok(None)) {
-            kill_process(Pid::from_child(&self.0), Signal::TERM).ok();
-            self.0.wait().ok();
+        if self.0.ended().is_none() {
+            self.0.stop_by(Signal::TERM).ok();
         }
     }
 }

@@ -3,9 +3,9 @@
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::{Command, Output};
 
+use tandem_e2e::story::Server;
 use tandem_support::client::Client;
 use tandem_support::reference::Redis;
 
@@ -20,25 +20,16 @@ fn call(client: &mut Client, line: &str) -> Option<i64> {
     client.ask(words).unwrap().as_integer()
 }
 
-#[tokio::test]
+#[test]
 #[ignore = "needs Redis 8 and Valkey 9"]
-async fn redis_and_valkey_load_an_export_with_its_expiry_times() {
+fn redis_and_valkey_load_an_export_with_its_expiry_times() {
     let directory = tempfile::tempdir().unwrap();
-    let (path, port) = (directory.path(), tandem_support::ports::free().unwrap());
-    let _server = tokio::process::Command::new(env!("CARGO_BIN_EXE_tandem"))
-        .args(["server", "--port", &port.to_string(), "--dir"])
-        .arg(path.join("data"))
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
+    let path = directory.path();
+    let server = Server::start(&[]).unwrap();
+    let port = server.port();
     let connect = |port| Client::connect((Ipv4Addr::LOCALHOST, port).into());
-    let deadline = Instant::now() + Duration::from_mins(1);
-    while !connect(port).is_ok_and(|mut client| client.ask(["HSET", "h", "f", "1"]).is_ok()) {
-        assert!(Instant::now() < deadline, "the server does not start");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
     let mut client = connect(port).unwrap();
+    call(&mut client, "HSET h f 1");
     call(&mut client, "HSET h lasting 2");
     call(&mut client, "HPEXPIREAT h 4000000000500 FIELDS 1 f");
     call(&mut client, "SET s v PXAT 4000000000500");

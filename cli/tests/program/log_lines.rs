@@ -3,26 +3,14 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
+
+use tandem_support::process::ServerProcess;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-struct Server(Child);
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.0.kill().ok();
-        self.0.wait().ok();
-    }
-}
-
-fn free_port() -> u16 {
-    tandem_support::ports::free().unwrap()
-}
-
-/// Connects and waits for a reply. A connection alone proves nothing: a child of another test inherits the
-/// listener of [`free_port`] until it executes its program.
+/// Connects and waits for a reply.
 fn connect(port: u16) -> std::io::Result<TcpStream> {
     let mut socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
     socket.set_read_timeout(Some(TIMEOUT))?;
@@ -32,8 +20,8 @@ fn connect(port: u16) -> std::io::Result<TcpStream> {
 }
 
 /// Starts a server whose standard error is closed, and connects to it.
-fn start(directory: &Path, options: &[&str]) -> (Server, TcpStream) {
-    let port = free_port();
+fn start(directory: &Path, options: &[&str]) -> (ServerProcess, TcpStream) {
+    let port = tandem_support::ports::free().unwrap();
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let mut command = Command::new(env!("CARGO_BIN_EXE_tandem"));
@@ -42,19 +30,9 @@ fn start(directory: &Path, options: &[&str]) -> (Server, TcpStream) {
         .arg(directory)
         .args(options)
         .stderr(writer);
-    let mut server = Server(command.spawn().unwrap());
-
-    let deadline = Instant::now() + TIMEOUT;
-    let socket = loop {
-        if let Ok(socket) = connect(port) {
-            break socket;
-        }
-        let ended = server.0.try_wait().unwrap();
-        assert!(ended.is_none(), "the server ended: {ended:?}");
-        assert!(Instant::now() < deadline, "the server does not listen");
-        std::thread::sleep(Duration::from_millis(10));
-    };
-    (server, socket)
+    let mut server = ServerProcess::start(&mut command).unwrap();
+    let socket = server.wait_for("the first answer", || Ok(Some(connect(port)?)));
+    (server, socket.unwrap())
 }
 
 #[test]
@@ -68,7 +46,7 @@ fn the_logfile_receives_the_log_and_scripts_cannot_forge_lines() {
     socket.write_all(b"\r\nSHUTDOWN\r\n").unwrap();
     // Fails after the timeout if the server keeps running.
     socket.read_to_end(&mut Vec::new()).unwrap();
-    server.0.wait().unwrap();
+    server.wait().unwrap();
     let log = std::fs::read_to_string(path).unwrap();
     assert!(log.contains("INFO"), "{log}");
     assert!(log.contains(r"line=a\nforged"), "{log}");

@@ -1,26 +1,18 @@
 //! A server reads its password from the environment as the operator reads it from a Secret.
 
-use std::process::Stdio;
 use std::time::Duration;
 
+use tandem_e2e::story::{Server, ports};
 use tandem_operator_core::instance_client::InstanceClient;
 use tandem_plan::Address;
 
 #[tokio::test]
 async fn a_server_ignores_the_line_end_of_its_password_and_nothing_else() {
-    let (directory, port) = (
-        tempfile::tempdir().unwrap(),
-        tandem_support::ports::free().unwrap(),
-    );
     let password = r#" :"a\n" #b "#;
-    let _server = tokio::process::Command::new(env!("CARGO_BIN_EXE_tandem"))
-        .args(["server", "--port", &port.to_string(), "--dir"])
-        .arg(directory.path())
-        .env("TANDEM_PASSWORD", format!("{password}\r\n"))
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .unwrap();
+    let port = ports::free().unwrap();
+    let mut server = Server::prepare(port, &[]).unwrap();
+    server.run_under(&["env", &format!("TANDEM_PASSWORD={password}\r\n")]);
+    server.spawn().unwrap();
     let host = "127.0.0.1".into();
     let (address, limit) = (Address { host, port }, Duration::from_mins(1));
     let log_in = async {

@@ -5,21 +5,23 @@ use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use tandem_support::client::wait_for;
+use tandem_support::process::ServerProcess;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Terminates a process when it is dropped.
-struct Process(Pid);
+/// Terminates a daemon, which is not a child of the test, when it is dropped.
+struct Daemon(Pid);
 
-impl Process {
+impl Daemon {
     fn of(pidfile: &Path) -> Self {
         let text = std::fs::read_to_string(pidfile).unwrap();
         Self(Pid::from_raw(text.trim().parse().unwrap()).unwrap())
     }
 }
 
-impl Drop for Process {
+impl Drop for Daemon {
     fn drop(&mut self) {
         kill_process(self.0, Signal::TERM).ok();
     }
@@ -49,14 +51,11 @@ fn a_daemon_is_ready_when_its_command_returns_and_removes_its_pidfile() {
         let output = tandem(directory.path(), command, &config).output().unwrap();
         assert!(output.status.success(), "{output:?}");
         let pidfile = directory.path().join("t.pid");
-        let daemon = Process::of(&pidfile);
+        let daemon = Daemon::of(&pidfile);
         TcpStream::connect((Ipv4Addr::LOCALHOST, port)).unwrap();
         drop(daemon);
-        let deadline = Instant::now() + TIMEOUT;
-        while pidfile.exists() {
-            assert!(Instant::now() < deadline, "the {command} does not stop");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        let is_removed = || Ok((!pidfile.exists()).then_some(()));
+        wait_for(&format!("the end of the {command}"), TIMEOUT, is_removed).unwrap();
         let log = std::fs::read_to_string(directory.path().join(log)).unwrap();
         assert!(log.contains("stopped"), "{log}");
     }
@@ -93,10 +92,9 @@ fn systemd_is_notified_by_the_process_that_it_has_started() {
         free_port()
     );
     let mut command = tandem(directory.path(), "server", &config);
-    let mut child = command.env("NOTIFY_SOCKET", &path).spawn().unwrap();
-    let process = Process(Pid::from_child(&child));
+    let mut server = ServerProcess::start(command.env("NOTIFY_SOCKET", &path)).unwrap();
     assert!(receive().starts_with("READY=1\n"));
-    drop(process);
+    server.signal(Signal::TERM).unwrap();
     assert_eq!(receive(), "STOPPING=1\n");
-    assert!(child.wait().unwrap().success());
+    assert!(server.wait().unwrap().success());
 }

@@ -12,7 +12,7 @@ use kube::api::{DeleteParams, Patch, PatchParams};
 use serde_json::{Value, json};
 use tandem_api::Object;
 use tandem_api::instances::{FleetStatus, MemberStatus};
-use tandem_proto::status::{LinkState, LinkStatus};
+use tandem_support::settled::Settling;
 
 use super::encryption::Tunnels;
 use super::stage::{Stage, pod_address};
@@ -190,25 +190,18 @@ impl<'a, K: Deployable> Deployed<'a, K> {
         })
     }
 
-    /// Waits until every group has a primary and all instances replicate, according to both the status and the
-    /// instances.
+    /// Waits until every group has a primary, and the instances have [settled](Settling).
     pub fn wait_until_ready(&self) -> Result<FleetStatus> {
+        let mut settling = Settling::default();
         wait_until("a ready resource", HEAL_LIMIT, || {
             let wanted = self.object()?.instance_count();
             let status = self.status()?;
             let told = serde_json::to_string(&status)?;
             ensure!(status.holds("Ready"), "the resource is not ready: {told}");
             ensure!(status.members.len() == wanted, "not all members: {told}");
-            for member in &status.members {
-                let own = self.instance(&member.name)?.status()?;
-                let streams = |link: &LinkStatus| link.state == LinkState::Streaming;
-                ensure!(
-                    own.links.iter().all(streams),
-                    "links of {}: {:?}; {told}",
-                    member.name,
-                    own.links
-                );
-            }
+            let ask = |member: &MemberStatus| self.instance(&member.name)?.status();
+            let statuses: Result<Vec<_>> = status.members.iter().map(ask).collect();
+            settling.check_whole(&statuses?).context(told.clone())?;
             for group in status.group_names() {
                 master(&status, group).context(told.clone())?;
             }

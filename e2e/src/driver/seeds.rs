@@ -2,7 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
+use tandem_support::tier::number;
 
 /// The seeds that a run plays. A seed fixes the choices, but not their timing.
 #[derive(Debug)]
@@ -37,11 +38,4 @@ impl Seeds {
             }
         }
     }
-}
-
-fn number(variable: &str) -> Result<Option<u64>> {
-    let parsed = std::env::var(variable).ok().map(|text| text.parse::<u64>());
-    parsed
-        .transpose()
-        .with_context(|| format!("{variable} is not a number"))
 }

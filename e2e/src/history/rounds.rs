@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use fastrand::Rng;
+use tandem_support::tier;
 
 use super::checker::{Checker, Verdict};
 use super::clients::Clients;
@@ -71,7 +72,7 @@ impl<'a> Rounds<'a> {
     /// and the group must recover with the same data on all instances.
     pub fn expect_linearizable(mut self) -> Result<()> {
         let mut faults = selected_faults()?;
-        let count = number_from(ROUNDS_VARIABLE)?.unwrap_or(faults.len() as u64);
+        let count = tier::number(ROUNDS_VARIABLE)?.unwrap_or(faults.len() as u64);
         ensure!(count > 0, "{ROUNDS_VARIABLE} must be at least 1");
         for at in (0..faults.len()).cycle().take(count as usize) {
             if at == 0 {
@@ -185,9 +186,9 @@ fn break_and_recover(scene: &mut Scene, fault: Fault) -> Result<Group> {
     Ok(group)
 }
 
-/// Returns the requested seed or a random one, and prints it with `say`.
+/// Returns the seed, and prints it with `say`.
 pub(super) fn choose_seed(say: &dyn Fn(&str)) -> Result<u64> {
-    let seed = number_from(SEED_VARIABLE)?.unwrap_or_else(|| fastrand::u32(..).into());
+    let seed = tier::seed(SEED_VARIABLE)?;
     say(&format!("{SEED_VARIABLE}={seed}"));
     Ok(seed)
 }
@@ -202,12 +203,4 @@ fn selected_faults() -> Result<Vec<Fault>> {
         Fault::ALL
     );
     Ok(faults)
-}
-
-fn number_from(variable: &str) -> Result<Option<u64>> {
-    let parse = |text: std::ffi::OsString| {
-        let number = text.to_str().and_then(|text| text.parse().ok());
-        number.with_context(|| format!("{variable} must be a number, not `{}`", text.display()))
-    };
-    std::env::var_os(variable).map(parse).transpose()
 }

@@ -31,7 +31,7 @@ impl Story {
     /// Begins a story beside others.
     pub fn begin() -> Self {
         if full_size() {
-            return Self::alone();
+            return Self::exclusive();
         }
         Self::with(Turn::Shared(
             MACHINE.read().unwrap_or_else(PoisonError::into_inner),
@@ -40,6 +40,17 @@ impl Story {
 
     /// Waits until the other stories of this program have ended, and keeps new ones from beginning.
     pub fn alone() -> Self {
+        // Nextest gives each test its own process, so it has to be told.
+        if let Ok(group) = std::env::var("NEXTEST_TEST_GROUP") {
+            assert_eq!(
+                group, "alone",
+                "add this story to the group `alone` in .ci/nextest.toml"
+            );
+        }
+        Self::exclusive()
+    }
+
+    fn exclusive() -> Self {
         Self::with(Turn::Alone(
             MACHINE.write().unwrap_or_else(PoisonError::into_inner),
         ))

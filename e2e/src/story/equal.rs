@@ -3,16 +3,19 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail, ensure};
+use tandem_support::settled::Settling;
 
-use super::instance::Instance;
+use super::instance::{Instance, statuses};
 use super::ledger::Ledger;
 use crate::client::wait_for;
 
-/// Waits until all instances have the same digest and number of keys in database 0, and returns how long that took. The
-/// error lists the digest and count of each instance.
+/// Waits until the instances have [settled](Settling), with the same digest and number of keys in database 0. Returns
+/// how long that took.
 pub fn wait_until_equal(instances: &[Instance], timeout: Duration) -> Result<Duration> {
     let begun = Instant::now();
+    let mut settling = Settling::default();
     wait_for("equal digests", timeout, || {
+        settling.check(&statuses(instances)?)?;
         let mut seen = Vec::new();
         for instance in instances {
             seen.push((instance.to_string(), instance.keys()?, instance.digest(0)?));

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, ensure};
 use redis::{Connection, FromRedisValue, IntoConnectionInfo, RedisConnectionInfo};
 use tandem_proto::status::quorum::ElectionMode;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
+use tandem_support::hold::Hold;
 
 use crate::client::wait_for;
 
@@ -151,6 +152,11 @@ impl Instance {
         serde_json::from_str(&text).context("failed to decode the answer of TANDEM STATUS")
     }
 
+    /// Holds a background task until the result is dropped.
+    pub fn hold(self, task: &'static str) -> Result<Hold> {
+        Hold::begin(self.address(), task)
+    }
+
     /// Digest of a database's visible content.
     pub fn digest(self, database: u32) -> Result<String> {
         self.ask(&["TANDEM", "DIGEST", &database.to_string()])
@@ -206,6 +212,11 @@ impl Instance {
         let status = self.status()?;
         Ok(status.receivers.iter().map(|r| r.echoes).sum())
     }
+}
+
+/// Returns the statuses of these instances.
+pub fn statuses(instances: &[Instance]) -> Result<Vec<InstanceStatus>> {
+    instances.iter().map(|it| it.status()).collect()
 }
 
 /// A command from its words.

@@ -9,8 +9,9 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use tandem_support::settled::Settling;
 
-use super::instance::Instance;
+use super::instance::{Instance, statuses};
 use super::{binary, ports};
 use crate::client::wait_for;
 use crate::process::{ScratchDirectory, ServerProcess, output_of};
@@ -169,6 +170,25 @@ impl Report {
         let is_master = |name: &String| self.member(name).is_ok_and(|it| self.is_master(it));
         self.service("rw")
             .is_ok_and(|rw| rw.targets.iter().any(is_master))
+    }
+
+    /// Whether exactly the desired instances run, answer and have their roles, and `-rw` leads to a master.
+    fn is_ready(&self) -> bool {
+        let is_of_group = |service: &&Service| {
+            let mut groups = self.groups.iter();
+            groups.any(|group| service.name.ends_with(&format!("-{}", group.name)))
+        };
+        // Each master that clients write to has a Service, unless it is the only one.
+        let wanted = self.services.iter().filter(is_of_group).count().max(1);
+        let masters = self.members.iter().filter(|it| self.is_master(it));
+        let mut links = self.members.iter().flat_map(|it| &it.links);
+        // `Ready` is the runtime's last view, and holds during a removal. `Progressing` comes from fresh answers.
+        self.running
+            && self.is("Ready")
+            && !self.is("Progressing")
+            && self.is_rw_at_master()
+            && masters.count() == wanted
+            && links.all(|it| it.state == "streaming")
     }
 
     /// Returns the primary of a slot.
@@ -368,30 +388,16 @@ impl Local {
         })
     }
 
-    /// Waits until exactly the desired instances run, answer and have their roles, all links are streaming, and `-rw`
-    /// leads to a master.
+    /// Waits until the runtime has nothing left to do, and its instances have [settled](Settling).
     pub fn wait_until_ready(&self) -> Result<Report> {
-        self.wait_until("a ready resource", READY_TIMEOUT, |report| {
-            let streams = |member: &Member| member.links.iter().all(|l| l.state == "streaming");
-            let is_of_group = |service: &&Service| {
-                let mut groups = report.groups.iter();
-                groups.any(|group| service.name.ends_with(&format!("-{}", group.name)))
-            };
-            // Each master that clients write to has a Service, unless it is the only one.
-            let masters = report.services.iter().filter(is_of_group).count().max(1);
-            // `Ready` is the runtime's last view, and holds during a removal. `Progressing` comes from fresh answers.
-            report.running
-                && report.is("Ready")
-                && !report.is("Progressing")
-                && report.is_rw_at_master()
-                && report
-                    .members
-                    .iter()
-                    .filter(|m| report.is_master(m))
-                    .count()
-                    == masters
-                && report.members.iter().all(streams)
-        })
+        let mut settling = Settling::default();
+        let ready = wait_for("a ready resource", READY_TIMEOUT, || {
+            let report = self.report()?;
+            ensure!(report.is_ready(), "the report is {report:?}");
+            settling.check_whole(&statuses(&report.instances()?)?)?;
+            Ok(Some(report))
+        });
+        ready.with_context(|| format!("the runtime has printed: {}", self.output()))
     }
 
     /// Returns a client of a service, for example `rw`, `ro` or `a`.
@@ -456,12 +462,7 @@ impl Local {
     /// Stops the runtime and its instances with a signal that it handles, and returns its exit status.
     pub fn stop_by(&mut self, signal: Signal) -> Result<ExitStatus> {
         let mut runtime = self.runtime.take().context("the runtime does not run")?;
-        runtime.signal(signal)?;
-        wait_for(
-            "the end of the runtime",
-            END_TIMEOUT,
-            || Ok(runtime.ended()),
-        )
+        runtime.stop_by(signal)
     }
 
     /// Processes that are servers below this directory, found by their arguments.

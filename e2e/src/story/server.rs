@@ -2,20 +2,14 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use rustix::process::Signal;
 
 use super::instance::Instance;
 use super::local::send;
 use super::{binary, ports};
-use crate::client::wait_for;
 use crate::process::{ScratchDirectory, ServerProcess};
-
-/// How long a start may take, recovery included.
-const START_TIMEOUT: Duration = Duration::from_mins(1);
-const END_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A server; it may be stopped, killed and started again on its data.
 #[derive(Debug)]
@@ -200,24 +194,17 @@ impl Server {
         let instance = self.instance;
         let process = self.process.as_mut().context("the server does not run")?;
         let what = format!("the first answer of port {}", instance.port);
-        let ended = wait_for(&what, START_TIMEOUT, || {
-            if let Some(status) = process.ended() {
-                return Ok(Some(Some(status)));
-            }
+        process.wait_for(&what, || {
             let pong: String = instance.ask(&["PING"])?;
-            Ok((pong == "PONG").then_some(None))
-        })?;
-        if let Some(status) = ended {
-            bail!("the server ended with {status}: {}", process.last_output());
-        }
-        Ok(())
+            Ok((pong == "PONG").then_some(()))
+        })
     }
 
     /// Starts a server that is expected to exit, and returns its output.
     pub fn run_to_its_end(&mut self) -> Result<String> {
         self.spawn()?;
         let mut process = self.process.take().context("the server does not run")?;
-        let status = wait_for("an end of the server", END_TIMEOUT, || Ok(process.ended()))?;
+        let status = process.wait_for_exit()?;
         ensure!(!status.success(), "the server ended without an error");
         Ok(self.output())
     }
@@ -234,8 +221,7 @@ impl Server {
         let Some(mut process) = self.process.take() else {
             return Ok(());
         };
-        process.signal(Signal::TERM)?;
-        let status = wait_for("the end of the server", END_TIMEOUT, || Ok(process.ended()))?;
+        let status = process.stop_by(Signal::TERM)?;
         ensure!(
             status.success(),
             "ended with {status}: {}",
@@ -246,18 +232,7 @@ impl Server {
 
     /// Suspends the process with SIGSTOP, and waits until its threads have stopped.
     pub fn pause(&self) -> Result<()> {
-        send(self.id(), Signal::STOP)?;
-        let tasks = format!("/proc/{}/task", self.id());
-        wait_for("a stop of all threads", END_TIMEOUT, || {
-            for task in std::fs::read_dir(&tasks)? {
-                let stat = std::fs::read_to_string(task?.path().join("stat"))?;
-                let state = stat.rsplit(')').next().unwrap_or_default();
-                if !state.trim_start().starts_with('T') {
-                    return Ok(None);
-                }
-            }
-            Ok(Some(()))
-        })
+        send(self.id(), Signal::STOP)
     }
 
     /// Resumes the process with SIGCONT.

@@ -8,7 +8,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tandem_api::ConditionStatus;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
+use tandem_support::settled::Settling;
 
+use super::instance::statuses;
 use super::local::{Local, Member, Report, copy_directory};
 use crate::client::wait_for;
 use crate::process::ScratchDirectory;
@@ -114,12 +116,13 @@ impl Sharded {
         })
     }
 
-    /// Waits until all instances of each shard agree on each of its partitions.
+    /// Waits until the instances of each shard have [settled](Settling), and agree on each of its partitions.
     pub fn wait_until_equal(&self) -> Result<()> {
         wait_for("equal digests", BALANCE_TIMEOUT, || {
             let ShardedReport { status, resources } = self.report()?;
             ensure!(status.shards.len() == resources.len(), "{status:?}");
             for (shard, resource) in status.shards.iter().zip(&resources) {
+                Settling::default().check(&statuses(&resource.instances()?)?)?;
                 for partition in &shard.partitions {
                     let digest = |member: &Member| member.instance()?.digest(*partition);
                     let all: Result<Vec<_>> = resource.members.iter().map(digest).collect();

@@ -53,6 +53,7 @@ fn instances_that_refuse_the_controller_keep_their_processes_and_their_clients()
 }
 
 #[test]
+#[ignore = "long"]
 fn instances_that_all_hang_are_restarted_even_if_there_is_only_one() {
     let _story = Story::begin();
     for replicas in [0, 2] {

@@ -34,7 +34,7 @@ const PACE: Pace = Pace {
 };
 
 #[test]
-#[ignore = "needs a mount namespace"]
+#[ignore = "slow, and needs a mount namespace"]
 fn random_faults_heal_without_a_person() {
     if !child::is_child() {
         let _story = Story::alone();

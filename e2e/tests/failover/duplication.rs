@@ -14,9 +14,9 @@ use anyhow::ensure;
 use serde_json::Value;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
+use tandem_e2e::story::Proxy;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::ports::LINK_OFFSET;
-use tandem_e2e::story::proxy::Proxy;
 use tandem_e2e::story::{Instance, Ledger, Local, Story, Writers, wait_until_equal};
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 

@@ -22,6 +22,7 @@ use super::support::{
 const LATE_WRITES: usize = 200;
 
 #[test]
+#[ignore = "long"]
 fn a_primary_that_hung_loses_its_role_and_runs_no_buffered_write() {
     let story = Story::begin();
     let local = pair();

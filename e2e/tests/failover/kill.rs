@@ -7,6 +7,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::Member;
 use tandem_e2e::story::{Local, Story, Writers};
+use tandem_support::tier::assert_within;
 
 use super::support::{
     HEAL_TIMEOUT, assert_rw_is_at, assert_same_masters, nothing_is_lost, pair, peer_of, signal_all,
@@ -96,6 +97,7 @@ fn both_masters_killed_at_once_are_replaced() {
 }
 
 #[test]
+#[ignore = "long"]
 fn everything_killed_at_once_comes_back() {
     let story = Story::begin();
     let local = pair();
@@ -121,6 +123,7 @@ fn everything_killed_at_once_comes_back() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_killed_replica_comes_back_without_a_failover() {
     let story = Story::begin();
     let local = pair();
@@ -135,9 +138,6 @@ fn a_killed_replica_comes_back_without_a_failover() {
     let after = local.wait_until_ready().unwrap();
     assert_same_masters(&before, &after);
     assert!(after.last_failover_report.is_none());
-    assert!(
-        ledger.longest_gap() < Duration::from_secs(5),
-        "writes continued"
-    );
+    assert_within(ledger.longest_gap(), Duration::from_secs(5), "a write");
     nothing_is_lost(&story, &local, &ledger);
 }

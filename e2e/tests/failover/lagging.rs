@@ -57,13 +57,13 @@ fn lose_all_that_are_ahead(story: &Story, behind: usize) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_primary_killed_with_its_best_replica_loses_nothing() {
     lose_all_that_are_ahead(&Story::begin(), 1);
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_primary_killed_while_all_replicas_are_cut_off_loses_nothing() {
     lose_all_that_are_ahead(&Story::begin(), 2);
 }

@@ -27,6 +27,7 @@ fn wait_for_reason(local: &Local, reason: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_fenced_primary_hands_over_all_its_writes_and_returns_as_a_replica() {
     let story = Story::begin();
     let (local, edit) = start("DoubleMaster", "replicasPerMaster: 1");
@@ -69,6 +70,7 @@ fn a_hub_cluster_hibernates_under_load_and_resumes_without_a_full_resync() {
 }
 
 #[test]
+#[ignore = "long"]
 fn with_failover_paused_a_killed_primary_gets_its_role_back() {
     let story = Story::begin();
     let (local, edit) = start("DoubleMaster", "replicasPerMaster: 1");

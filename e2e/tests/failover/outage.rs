@@ -18,14 +18,14 @@ const PACE: Pace = Pace {
 };
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn rw_comes_back_after_kills() {
     let rounds = if full_size() { 20 } else { 5 };
     measure("double-master.yaml", &["rw"], rounds, kill);
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn rw_comes_back_after_hangs() {
     let rounds = if full_size() { 10 } else { 3 };
     measure("double-master.yaml", &["rw"], rounds, |local, old| {
@@ -36,7 +36,7 @@ fn rw_comes_back_after_hangs() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_single_master_comes_back_after_kills() {
     let rounds = if full_size() { 20 } else { 3 };
     measure("single-master.yaml", &["rw", "sentinel"], rounds, kill);

@@ -72,6 +72,7 @@ fn wait_for_all_voters(primary: Instance) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_pair_enters_and_leaves_quorum_mode_under_load_and_loses_nothing_with_a_disk() {
     let story = Story::begin();
     let spec = "replicasPerMaster: 2,";

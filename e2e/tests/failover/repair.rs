@@ -98,7 +98,7 @@ fn has_purged(local: &Local, name: &str) -> Result<bool> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_slot_that_needs_purged_log_gets_an_automatic_full_resync() {
     let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();

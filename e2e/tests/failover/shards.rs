@@ -63,7 +63,7 @@ fn partitions_move_between_async_shards() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn partitions_move_while_both_masters_of_a_shard_take_writes() {
     let shard = json!({"replicasPerMaster": 1});
     grow_and_shrink(&json!({"doubleMaster": shard}), &THROUGH_BOTH_MASTERS);

@@ -24,7 +24,7 @@ fn wait_for_probes(instance: Instance) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn repeated_stalls_cause_at_most_one_failover_and_a_kill_still_causes_one() {
     let _story = Story::alone();
     let local = Local::start("double-master.yaml", 2).unwrap();

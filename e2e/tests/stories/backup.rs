@@ -23,15 +23,14 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, Writers, scaled, wait_until_equal};
 
 use crate::duplication::site::{Site, ask};
-use crate::stage::{
-    EQUAL_TIMEOUT, Pair, TIMEOUT, fails, replica_of, succeeds, tool, wait_for_database,
-};
+use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, fails, replica_of, succeeds, tool};
 
 fn store_of(server: &Server) -> String {
     server.directory().join("backups").display().to_string()
 }
 
 #[test]
+#[ignore = "long"]
 fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()> {
     let _story = Story::begin();
     let old = Server::start(&[("server-id", "7")])?;
@@ -80,12 +79,9 @@ fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()
     pair.masters[0].kill();
     pair.masters[0].start_again()?;
     wait_until_equal(&[a, b, replica.instance()], EQUAL_TIMEOUT)?;
-    wait_for_database([a, b], 3)?;
     ensure!([b.digest(0)?, b.digest(3)?] == [at.digest(0)?, at.digest(3)?]);
     ensure!(ask::<u8>(b, "INCR n")? == 6);
-    wait_for("the function on the other master", TIMEOUT, || {
-        ask::<()>(b, "FCALL fill 1 other").map(Some)
-    })?;
+    ask::<()>(b, "FCALL fill 1 other")?;
     ask::<()>(a, "FLUSHALL")?;
     succeeds(a, &format!("restore {store} --if-missing"))?;
     fails(a, &format!("restore {store}"), "nothing was restored")

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use tandem_e2e::story::instance::command;
 use tandem_e2e::story::{Instance, Story, wait_until_equal};
 
-use crate::stage::{EQUAL_TIMEOUT, Pair, wait_for_database};
+use crate::stage::{EQUAL_TIMEOUT, Pair};
 
 /// The shared initial state, the concurrent commands of both sites (the second one later), and the expected result
 /// after replication. Several commands are separated by `;`.
@@ -210,7 +210,8 @@ fn check(row: &Row, instance: Instance) -> Result<()> {
 /// The rows use databases 0 and 3.
 fn wait_until_both_databases_are_equal([a, b]: [Instance; 2]) -> Result<()> {
     wait_until_equal(&[a, b], EQUAL_TIMEOUT)?;
-    wait_for_database([a, b], 3)
+    ensure!(a.digest(3)? == b.digest(3)?);
+    Ok(())
 }
 
 #[test]

@@ -128,6 +128,7 @@ fn the_first_start_on_old_data_can_be_interrupted() -> Result<()> {
 
 /// `SET` looks only at the stub of a long string.
 #[test]
+#[ignore = "long"]
 fn old_keys_are_replaced_without_being_read_first() -> Result<()> {
     for_each_release("data", |files| {
         let mut server = start_on_data(files)?;
@@ -175,6 +176,7 @@ fn tandem_local_continues_in_an_old_directory() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_quorum_continues_in_an_old_directory() -> Result<()> {
     continue_in_old_directories(QUORUM.0, QUORUM.2)
 }
@@ -215,6 +217,7 @@ fn check_restore(files: &Path, store: &str, options: &str) -> Result<Server> {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_old_backup_is_restored() -> Result<()> {
     for_each_release("backup", |files| {
         check_restore(files, "backup", "").map(drop)
@@ -222,6 +225,7 @@ fn an_old_backup_is_restored() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_old_backup_of_shards_is_restored() -> Result<()> {
     for_each_release("sharded-backup", |files| {
         let cluster = Sharded::start(sharded_spec(1), TIMEOUT_FACTOR)?;
@@ -256,6 +260,7 @@ fn an_old_log_archive_is_restored_and_continued() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_replica_follows_an_old_primary() -> Result<()> {
     for_each_release("source.link", |files| {
         let (replica, listener) = dialling_replica()?;

@@ -7,6 +7,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Proxy, Server, Story, scaled, wait_until_equal};
 use tandem_proto::status::LinkState;
+use tandem_support::tier::assert_within;
 
 use crate::stage::{
     EQUAL_TIMEOUT, TIMEOUT, primary_with_short_log, replica_of, streams_from_primary,
@@ -148,7 +149,10 @@ fn an_empty_primary_does_not_erase_its_replicas() -> Result<()> {
     story.says(format_args!("the replica keeps its data: {reason}"));
     // Writes to the empty primary are not replicated either.
     primary.instance().ask::<String>(&["SET", "new", "1"])?;
-    std::thread::sleep(Duration::from_secs(3));
+    // An attempt begins only when the previous one has ended.
+    let mut dial = replica.instance().hold("dial")?;
+    dial.step()?;
+    dial.step()?;
     load.check(replica.instance(), &[])?;
     ensure!(replica.instance().resyncs()?.0 == 0, "no full resync");
     Ok(())
@@ -181,17 +185,14 @@ fn wait_counts_the_replicas_that_have_applied_and_times_out() -> Result<()> {
     story.says(format_args!("two replicas after {} us", took.as_micros()));
     replicas[1].pause()?;
     write.exec(&mut connection)?;
-    let (enough, took) = wait(&mut connection, 1, 10_000)?;
+    // Without a timeout, a wait for the paused one would never end.
+    let (enough, _) = wait(&mut connection, 1, 0)?;
     ensure!(enough >= 1, "one replica is enough");
-    ensure!(
-        took < Duration::from_secs(5),
-        "it does not wait for the paused one"
-    );
     // The running replica has this write already, so the count does not depend on its speed.
     let (one, took) = wait(&mut connection, 2, 300)?;
     ensure!(one == 1, "{one} of 2 replicas, one of them paused");
     ensure!(took >= Duration::from_millis(300), "{took:?} is too short");
-    ensure!(took < Duration::from_secs(5), "{took:?} is too long");
+    assert_within(took, Duration::from_secs(5), "the timeout");
     story.says(format_args!(
         "one replica at the timeout, after {} ms",
         took.as_millis()

@@ -114,22 +114,6 @@ pub(crate) fn wait_for_role(instance: Instance, role: Role) -> Result<()> {
     })
 }
 
-/// Waits until an instance can be promoted. After a resync, it shows the new data before that.
-pub(crate) fn wait_until_eligible(instance: Instance) -> Result<()> {
-    wait_for(&format!("the eligibility of {instance}"), TIMEOUT, || {
-        Ok(instance.status()?.eligible.then_some(()))
-    })
-}
-
-/// Waits until two instances agree on a database. Each database is replicated independently of the others.
-pub(crate) fn wait_for_database([a, b]: [Instance; 2], number: u32) -> Result<()> {
-    wait_for(
-        &format!("an equal database {number}"),
-        EQUAL_TIMEOUT,
-        || Ok((a.digest(number)? == b.digest(number)?).then_some(())),
-    )
-}
-
 /// Waits until the first segment of the log is purged.
 pub(crate) fn wait_for_purge(server: &Server) -> Result<()> {
     let first = server.data().join("db0/log/log.0000000001");

@@ -1,14 +1,14 @@
 //! A real Redis on a free loopback port, which is killed when the test ends.
 
 use std::ffi::{OsStr, OsString};
-use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Command;
 use tandem_proto::Protocol;
 
 use crate::client::Client;
 use crate::ports;
+use crate::process::{ScratchDirectory, ServerProcess};
 
 /// Returns `redis-server`, unless `TANDEM_REDIS_SERVER` names another program.
 fn usual_program() -> OsString {
@@ -24,10 +24,12 @@ fn named_program(variable: &str) -> OsString {
 /// A running Redis and a connection to it.
 #[derive(Debug)]
 pub struct Redis {
-    child: Child,
     /// Its port.
     pub port: u16,
     client: Client,
+    _process: ServerProcess,
+    // Dropped after the process.
+    _directory: ScratchDirectory,
 }
 
 impl Redis {
@@ -61,7 +63,7 @@ impl Redis {
     }
 
     fn start_program(program: &OsStr, options: &[&str]) -> Self {
-        let fixed = ["--save", "", "--appendonly", "no", "--dir", "/tmp"];
+        let fixed = ["--save", "", "--appendonly", "no"];
         Self::launch(program, &[&fixed, options].concat(), "Ready to accept")
     }
 
@@ -77,26 +79,21 @@ impl Redis {
     /// Runs the program, and waits for a line of its log.
     fn launch(program: &OsStr, arguments: &[&str], ready: &str) -> Self {
         let port = ports::free().expect("a free port");
-        let mut child = Command::new(program)
-            .args(arguments)
-            .args(["--bind", "127.0.0.1", "--port", &port.to_string()])
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .map_err(|error| format!("{}: {error}", program.display()))
+        let directory = ScratchDirectory::new(None).expect("a directory");
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir(directory.path());
+        command.args(["--bind", "127.0.0.1", "--port", &port.to_string()]);
+        let mut process = ServerProcess::spawn(&mut command, &directory.path().join("output"))
             .expect(
                 "failed to run the server: install it, or correct its TANDEM_*_SERVER variable",
             );
-        let mut log = BufReader::new(child.stdout.take().expect("its log")).lines();
-        let is_ready = log.any(|line| line.is_ok_and(|line| line.contains(ready)));
-        assert!(is_ready, "{} ended before it was ready", program.display());
-        // Later log output is read and dropped, so that it never waits for a reader.
-        std::thread::spawn(move || log.for_each(drop));
+        process.wait_for_output(ready).expect("the server starts");
         let client = Client::connect((Ipv4Addr::LOCALHOST, port).into()).expect("a connection");
         Self {
-            child,
             port,
             client,
+            _process: process,
+            _directory: directory,
         }
     }
 
@@ -122,13 +119,5 @@ impl Redis {
     /// Runs a command and returns the encoded reply.
     pub fn run(&mut self, args: &[Vec<u8>]) -> Vec<u8> {
         self.client.call_bytes(args).expect("a reply")
-    }
-}
-
-impl Drop for Redis {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        drop(self.child.kill());
-        drop(self.child.wait());
     }
 }

@@ -10,7 +10,7 @@ use super::{Site, nothing_is_lost};
 use crate::support::wait_until_restored;
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_duplication_survives_failures_of_both_clusters_and_ends_without_the_remote() {
     let story = Story::begin();
     let (mut bj, tj) = (Site::pair(1), Site::pair(0));

@@ -18,7 +18,7 @@ fn wait_for_state(hub: &Site, state: &str) -> Report {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn an_external_member_joins_follows_a_failover_of_the_hub_and_hands_over_its_writes() {
     let story = Story::begin();
     let members = "{name: gz, replicas: 0}, {name: sh, replicas: 0}";

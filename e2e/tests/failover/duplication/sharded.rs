@@ -166,7 +166,7 @@ fn disturb(story: &Story, load: &Load, bj: &mut Sharded, tj: &mut Sharded) -> Re
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn sharded_clusters_share_all_writes_through_moves_failovers_and_a_switchover() {
     let story = Story::begin();
     let (mut bj, mut tj, load) = (start(2, 2), start(3, 0), Load::default());

@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use fastrand::Rng;
 use rustix::process::Signal;
+use tandem_e2e::story::Proxy;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::send;
-use tandem_e2e::story::proxy::Proxy;
 use tandem_e2e::story::{Instance, Ledger, Story, Writers, wait_until_equal};
 
 use super::Site;

@@ -25,7 +25,7 @@ fn assert_read_only(site: &Site) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn one_edit_moves_the_writer_and_force_does_not_wait_for_the_previous_one() {
     let story = Story::begin();
     let (mut bj, tj) = (Site::pair(0), Site::pair(0));

@@ -40,13 +40,13 @@ fn survive(hub_instances: u8) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn an_absent_member_continues_from_the_log_after_a_hub_failover() {
     survive(3);
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn an_absent_member_continues_from_the_log_after_a_hub_restart() {
     survive(1);
 }

@@ -12,6 +12,7 @@ use crate::support::{
 };
 
 #[test]
+#[ignore = "long"]
 fn killed_primaries_of_the_hub_and_of_a_member_are_replaced() {
     let story = Story::begin();
     let local = cluster();
@@ -47,7 +48,7 @@ fn killed_primaries_of_the_hub_and_of_a_member_are_replaced() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn one_of_three_hub_instances_is_enough() {
     let story = Story::begin();
     let local = cluster();
@@ -70,7 +71,7 @@ fn one_of_three_hub_instances_is_enough() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn members_keep_writing_without_a_hub() {
     let story = Story::begin();
     let local = cluster();
@@ -87,7 +88,7 @@ fn members_keep_writing_without_a_hub() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
     let story = Story::begin();
     let local = cluster();
@@ -109,7 +110,7 @@ fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_hub_primary_without_its_data_loses_nothing_that_members_have() {
     let story = Story::begin();
     let local = cluster();
@@ -165,7 +166,7 @@ fn a_restarted_primary_of_the_hub_resumes_without_an_operator() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
     let story = Story::begin();
     let local = cluster();
@@ -192,7 +193,7 @@ fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn most_of_the_hub_loses_its_disks_while_a_member_fails_over() {
     let story = Story::begin();
     let local = cluster();

@@ -28,7 +28,7 @@ fn set_members(local: &mut Local, directory: &ScratchDirectory, members: &[&str]
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_new_member_has_all_data_before_it_has_clients() {
     let story = Story::begin();
     let mut local = cluster();
@@ -66,7 +66,7 @@ fn a_new_member_has_all_data_before_it_has_clients() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_removed_member_hands_its_writes_over() {
     let story = Story::begin();
     let mut local = cluster();
@@ -110,7 +110,7 @@ fn a_removed_member_hands_its_writes_over() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn the_hub_grows_and_shrinks_while_members_write() {
     let story = Story::begin();
     let (mut local, directory) = (cluster(), ScratchDirectory::new(None).unwrap());

@@ -50,7 +50,7 @@ fn a_duplication_continues_between_two_elected_gateways() -> Result<()> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_sharded_duplication_follows_a_shard_and_then_its_gateway() -> Result<()> {
     let _story = Story::begin();
     let (bj, shards) = two_shards()?;

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 use super::azurite::Azurite;
 use super::seaweed::Seaweed;
 use crate::duplication::site::ask;
-use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of, wait_for_database};
+use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of};
 
 pub(super) const LIBRARY: &str = "#!lua name=l\nredis.register_function('fill', function(k) \
                        for i = 1, 9000 do redis.call('HSET', k[1], i, i) end end)";
@@ -213,7 +213,7 @@ fn undo_a_flushall_after_a_failover(store: &Store) -> Result<()> {
         ask::<()>(old, command)?;
     }
     wait_until_equal(&[old, at], EQUAL_TIMEOUT)?;
-    wait_for_database([old, at], 3)?;
+    ensure!(old.digest(3)? == at.digest(3)?);
     primary.kill();
     ask::<()>(at, "SLAVEOF NO ONE")?;
     loads[2].write(at, 1)?;

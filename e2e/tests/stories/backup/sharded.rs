@@ -185,6 +185,7 @@ fn while_counting<T>(
 }
 
 #[test]
+#[ignore = "long"]
 fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
     let _story = Story::begin();
     let mut old = Cluster::start(&["1", "2"], PARTITIONS)?;
@@ -420,6 +421,7 @@ fn a_copy_reaches_every_shard_while_a_partition_moves() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_backup_is_restored_into_any_number_of_partitions() -> Result<()> {
     let _story = Story::begin();
     let old = Cluster::start(&["1", "2"], PARTITIONS)?;

@@ -14,7 +14,7 @@ use crate::duplication::site::ask;
 use crate::stage::TIMEOUT;
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn the_period_begins_again_after_a_lost_or_damaged_object() -> Result<()> {
     let _story = Story::begin();
     let (server, store) = (Server::start(&[])?, Store::new()?);

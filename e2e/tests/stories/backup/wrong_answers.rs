@@ -300,7 +300,7 @@ fn review_during_each(faults: &[(Victim, Answer, Turns)]) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_failed_review_shows_in_the_status_and_changes_nothing() {
     let _story = Story::begin();
     let faults = [

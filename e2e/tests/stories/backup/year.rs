@@ -161,7 +161,7 @@ fn peak_kb(process: &ServerProcess) -> Option<u64> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn the_tools_do_not_list_a_whole_year() -> Result<()> {
     let story = Story::begin();
     let (server, target) = (

@@ -7,6 +7,7 @@ use tandem_e2e::client::Client;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Story, Writers, scaled};
+use tandem_support::tier::assert_within;
 
 use super::site::{Site, ask};
 use crate::durability::flip;
@@ -67,7 +68,7 @@ fn the_idle_lag_is_the_network_delay() -> Result<()> {
         "lag p50 {:?}, p99 {:?} with a delay of 25 ms",
         lags[49], lags[98]
     ));
-    ensure!(lags[49] < Duration::from_secs(1));
+    assert_within(lags[49], Duration::from_secs(1), "the median write");
     Ok(())
 }
 

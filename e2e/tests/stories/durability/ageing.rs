@@ -26,17 +26,14 @@ const CHECKPOINTS_PER_FULL_CHECK: usize = 2_500;
 const RUNS_MAX: u64 = 64;
 
 #[test]
-#[ignore = "needs a mount namespace"]
+#[ignore = "slow, and needs a mount namespace"]
 fn a_nearly_full_volume_lasts_for_ten_thousand_checkpoints() -> Result<()> {
     let story = Story::begin();
     if !child::is_child() {
         child::pass_with_own_mounts();
         return Ok(());
     }
-    let seed = match std::env::var("TANDEM_AGEING_SEED") {
-        Ok(text) => text.parse()?,
-        Err(_) => fastrand::u32(..).into(),
-    };
+    let seed = tandem_support::tier::seed("TANDEM_AGEING_SEED")?;
     story.says(format_args!("seed {seed}"));
     let options = [("binlog-file-size", "1mb"), ("maxmemory", "16mb")];
     let mut server = Server::prepare(ports::free()?, &options)?;

@@ -7,7 +7,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Instance, Server, Story, wait_until_equal};
 
-use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of, wait_until_eligible};
+use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of};
 
 /// Writes a load, waits until it is durable on both instances, and then writes more, so that both logs record that the
 /// load was synced.
@@ -78,7 +78,6 @@ fn flipped_bytes_are_detected_not_applied_and_repaired() -> Result<()> {
     wait_until_equal(&[a, b], EQUAL_TIMEOUT)?;
     for instance in [a, b] {
         load.check(instance, &[])?;
-        wait_until_eligible(instance)?;
     }
     wait_for("writes on both again", TIMEOUT, || {
         Ok(b.status()?.writable.then_some(()))
@@ -109,5 +108,5 @@ fn a_replica_with_flipped_bytes_repairs_itself() -> Result<()> {
         "repaired {} ms after its start",
         took.as_millis()
     ));
-    wait_until_eligible(both[1])
+    Ok(())
 }

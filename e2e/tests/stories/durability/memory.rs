@@ -41,7 +41,7 @@ fn with_peak<T>(server: &Server, work: impl FnOnce() -> Result<T>) -> Result<(T,
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn more_data_than_memory_stays_within_its_bound_and_survives_restarts() -> Result<()> {
     let story = Story::alone();
     let (data, maxmemory, bound) = sizes();

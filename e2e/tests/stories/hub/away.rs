@@ -7,6 +7,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Instance, Story, scaled};
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_support::tier::assert_within;
 
 use super::star::Star;
 use crate::stage::TIMEOUT;
@@ -102,7 +103,7 @@ fn a_member_beyond_the_log_can_be_configured_to_wait_for_a_command() -> Result<(
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn both_sides_of_a_cut_change_the_same_keys() -> Result<()> {
     let story = Story::alone();
     let star = Star::start(3, &[])?;
@@ -121,12 +122,12 @@ fn both_sides_of_a_cut_change_the_same_keys() -> Result<()> {
     ensure!(link.full_resyncs == 0, "{link:?}");
     star.check_that_nothing_travelled_twice()?;
     story.says(format_args!("equal {} ms after the cut", took.as_millis()));
-    ensure!(took < Duration::from_secs(10), "{took:?}");
+    assert_within(took, Duration::from_secs(10), "catching up");
     Ok(())
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn deleted_counters_take_memory_only_while_a_member_is_away() -> Result<()> {
     let story = Story::alone();
     let star = Star::start(3, &[])?;

@@ -34,7 +34,7 @@ fn write_all(star: &Star, loads: &[Load]) -> Result<Duration> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn three_members_and_a_hub_of_three_have_all_writes() -> Result<()> {
     let story = Story::begin();
     let mut star = Star::start(3, &[])?;
@@ -162,6 +162,7 @@ fn run(instance: Instance, database: usize, lines: &str) -> Result<String> {
 }
 
 #[test]
+#[ignore = "long"]
 fn conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
     let story = Story::begin();
     let page = include_str!("../../../../docs/concepts/consistency.md");
@@ -224,7 +225,7 @@ fn conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_long_line_carries_many_small_records() -> Result<()> {
     let story = Story::alone();
     let star = Star::start(1, &[])?;

@@ -11,6 +11,7 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::send;
 use tandem_e2e::story::{Server, Story, Writers, ports};
 use tandem_proto::status::{LinkKind, LinkState, Role};
+use tandem_support::tier::assert_within;
 
 use super::standalone::Hub;
 use crate::stage::{TIMEOUT, replica_of, wait_for_role, wait_for_value};
@@ -58,7 +59,7 @@ fn another_node_relays_after_the_relay_was_killed() -> Result<()> {
         equal.as_millis()
     ));
     ensure!(full == 0, "{full} full resyncs");
-    ensure!(pause < Duration::from_secs(15), "{pause:?}");
+    assert_within(pause, Duration::from_secs(15), "the failover");
     Ok(())
 }
 

@@ -8,13 +8,14 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::copy_directory;
 use tandem_e2e::story::{Server, Story, ports, scaled, wait_until_equal};
 use tandem_proto::ServerId;
+use tandem_support::tier::assert_within;
 
 use super::star::Star;
 use crate::durability::{ballast, fill, flip, on_small_disk};
 use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, wait_for_value};
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_slow_line_of_one_member_slows_no_other() -> Result<()> {
     let story = Story::alone();
     let star = Star::start(4, &[])?;
@@ -50,7 +51,7 @@ fn a_slow_line_of_one_member_slows_no_other() -> Result<()> {
         lags[lags.len() / 2].as_millis(),
         p99.as_millis()
     ));
-    ensure!(p99 < Duration::from_secs(2), "{p99:?}");
+    assert_within(p99, Duration::from_secs(2), "the 99th percentile");
     ensure!(behind > 10_000, "the line was not slow: {behind}");
     ensure!(grown <= 128, "{grown} MiB");
     Ok(())

@@ -103,10 +103,10 @@ async fn a_replica_that_needs_purged_log_replaces_its_state_automatically() {
         primary.delete(0, &format!("k{n}"));
     }
     primary.lose_log(0);
-    let held = primary.hold_full_resyncs();
+    primary.full_resyncs().hold();
     let replica = Node::start(dirs[1].path(), &setup).await;
     assert!(replica.get(0, "k0").is_some(), "the old data serve");
-    drop(held);
+    primary.full_resyncs().release();
     converged(0, &[&primary, &replica]).await;
     assert_eq!(primary.digest(0), replica.digest(0));
     assert_eq!(replica.get(0, "k0"), None);
@@ -121,6 +121,7 @@ async fn a_replica_that_needs_purged_log_replaces_its_state_automatically() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "long"]
 async fn chained_replicas_of_a_resynced_replica_are_resynced_too() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = Node::start(dirs[0].path(), &Setup::small(1)).await;

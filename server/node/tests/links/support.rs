@@ -10,6 +10,7 @@ use tandem_link::Message;
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, frame_length};
 use tandem_link::proof::Challenge;
 use tandem_merge::{Dot, Effect, EffectWriter, NEVER, Objects, Origin, Watermarks};
+use tandem_node::base::holds::Task;
 use tandem_node::base::machine::Machine;
 use tandem_node::instance::Instance;
 use tandem_node::instance::identity::{Meta, Peer, StoredRole, Target};
@@ -19,6 +20,7 @@ use tandem_proto::status::{LinkState, LinkStatus};
 use tandem_proto::{Epoch, ServerId};
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
+use tandem_store::hold::HoldPoint;
 use tandem_store::tree::Engine;
 use tandem_store::{Database, Lsn, Options, Store};
 use tempfile::TempDir;
@@ -26,7 +28,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Timeout for every wait.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Waits until `holds`; fails with `what` after [`TIMEOUT`].
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
@@ -176,10 +178,9 @@ impl Node {
         done.expect("is accepted");
     }
 
-    /// Keeps it from beginning to send a full resync, until the result is dropped.
-    pub(crate) fn hold_full_resyncs(&self) -> impl Sized + use<> {
-        let slots = &self.links.endpoint().full_resyncs;
-        std::iter::from_fn(|| slots.take()).collect::<Vec<_>>()
+    /// Returns the point at which it can be kept from beginning to send a full resync.
+    pub(crate) fn full_resyncs(&self) -> &HoldPoint {
+        &self.instance.holds[Task::FullResync]
     }
 
     /// Makes `other` its peer.

@@ -1,6 +1,6 @@
 //! Instances find each other after a change of address or an election, without an operator.
 
-use crate::quorum::patient_group;
+use crate::quorum::group;
 use crate::support::{Site, free_port, until};
 
 /// The arguments with which an operator starts an instance.
@@ -82,8 +82,7 @@ fn a_primary_ignores_the_epoch_of_a_stranger_and_one_hint_reunites_its_group() {
 #[test]
 fn the_links_between_masters_follow_new_primaries_on_both_sides() {
     let cluster_id = "c".repeat(40);
-    let mut groups =
-        ["1", "2"].map(|id| patient_group(&["--server-id", id, "--cluster-id", &cluster_id]));
+    let mut groups = ["1", "2"].map(|id| group(&["--server-id", id, "--cluster-id", &cluster_id]));
     for (own, other, id) in [(0, 1, "2"), (1, 0, "1")] {
         let port = groups[other][0].port_text();
         groups[own][0]

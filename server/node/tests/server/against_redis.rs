@@ -141,7 +141,7 @@ fn several_clients_are_answered_alike_in_resp3() {
 #[test]
 #[ignore = "needs Redis 8 and Valkey 9"]
 fn the_primary_of_a_quorum_answers_alike() {
-    let voters = crate::quorum::patient_group(&[]);
+    let voters = crate::quorum::group(&[]);
     // It refuses writes to two databases at once.
     compare(
         &voters[0],

@@ -6,6 +6,7 @@ use super::support::{
 use std::time::{Duration, Instant};
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_proto::value::Value;
+use tandem_support::tier::assert_within;
 
 fn popped(key: &str, member: &str, score: &str) -> Value {
     Value::Array(vec![bulk(key), bulk(member), bulk(score)])
@@ -67,7 +68,7 @@ fn a_wait_ends_by_timeout_unblock_or_disconnection() {
     assert_eq!(client.call_line("BZPOPMIN z 0.05"), Value::Null);
     let took = begun.elapsed();
     assert!(took >= Duration::from_millis(50), "{took:?}");
-    assert!(took < Duration::from_secs(1), "{took:?}");
+    assert_within(took, Duration::from_secs(1), "the timeout");
     let id = client.integer(&["CLIENT", "ID"]).to_string();
     for (words, is_error) in [(&["TIMEOUT"][..], false), (&["ERROR"], true), (&[], false)] {
         client.ask_line("BZPOPMIN z 0");
@@ -86,10 +87,7 @@ fn a_wait_ends_by_timeout_unblock_or_disconnection() {
     drop(client);
     let begun = Instant::now();
     site.wait_for_blocked(0);
-    assert!(
-        begun.elapsed() < Duration::from_millis(500),
-        "noticed at once"
-    );
+    assert_within(begun.elapsed(), Duration::from_millis(500), "noticing it");
     assert_eq!(other.integer(&["ZADD", "z", "1", "a"]), 1);
     assert_eq!(
         other.integer(&["ZCARD", "z"]),

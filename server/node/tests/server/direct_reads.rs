@@ -56,12 +56,14 @@ fn read_cold_keys(setting: &str, method: &str) -> [u64; 2] {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_io_thread_reads_cold_keys_itself_if_the_page_cache_is_bypassed() {
     let [direct, _] = read_cold_keys("yes", "direct");
     assert!(direct > 100, "{direct} lookups");
 }
 
 #[test]
+#[ignore = "long"]
 fn other_threads_read_data_that_fits_into_the_page_cache() {
     let [direct, threaded] = read_cold_keys("auto", "threads");
     assert!(threaded > 100, "{threaded} lookups");

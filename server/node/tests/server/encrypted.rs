@@ -2,9 +2,8 @@
 
 use super::monitor::get;
 use super::support::{
-    Client, Site, TIMEOUT, converged, forward, free_port, star_on, until, wait_for_replica,
+    Client, Site, TIMEOUT, converged, free_port, star_on, until, wait_for_replica,
 };
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
@@ -13,25 +12,27 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use tandem_config::LINK_PORT_OFFSET;
+use tandem_support::authority::{Authority, HOST};
 use tandem_support::client;
+use tandem_support::proxy::Proxy;
 use tempfile::TempDir;
 
 /// A certificate authority, and the files of the certificates that it has signed.
-pub(crate) struct Authority {
+pub(crate) struct Certificates {
     directory: TempDir,
-    issuer: Issuer<'static, KeyPair>,
+    authority: Authority,
 }
 
-impl Authority {
+impl Certificates {
     pub(crate) fn new() -> Self {
         let directory = TempDir::new().expect("a directory");
-        let key = KeyPair::generate().expect("a key");
-        let mut params = CertificateParams::new(Vec::new()).expect("parameters");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let certificate = params.self_signed(&key).expect("signs itself");
-        std::fs::write(directory.path().join("ca.crt"), certificate.pem()).expect("writes");
-        let issuer = Issuer::new(params, key);
-        Self { directory, issuer }
+        let authority = Authority::new().expect("an authority");
+        let certificate = authority.certificate.pem();
+        std::fs::write(directory.path().join("ca.crt"), certificate).expect("writes");
+        Self {
+            directory,
+            authority,
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -44,15 +45,13 @@ impl Authority {
 
     /// Signs a certificate for `name`, replacing any existing one.
     pub(crate) fn sign(&self, name: &str) {
-        let key = KeyPair::generate().expect("a key");
-        let params = CertificateParams::new(vec!["tandem.test".to_owned()]).expect("parameters");
-        let certificate = params.signed_by(&key, &self.issuer).expect("signs");
+        let issued = self.authority.issue(HOST).expect("signs");
         let write = |ending: &str, text: String| {
             let path = self.path(&format!("{name}.{ending}"));
             std::fs::write(path, text).expect("writes");
         };
-        write("key", key.serialize_pem());
-        write("crt", certificate.pem());
+        write("key", issued.key);
+        write("crt", issued.certificate);
     }
 
     /// Returns the configuration of a server that presents the certificate of this name.
@@ -68,7 +67,7 @@ impl Authority {
         files.collect()
     }
 
-    /// Connects as a client that trusts this authority. With a `name`, it presents that certificate.
+    /// Connects as a client that trusts the authority. With a `name`, it presents that certificate.
     pub(crate) fn connect(&self, port: u16, name: Option<&str>) -> Encrypted {
         let chain = |file: &Path| -> Vec<_> {
             let found = CertificateDer::pem_file_iter(file).expect("a file");
@@ -93,7 +92,7 @@ impl Authority {
                     .expect("a certificate")
             }
         };
-        let host = "tandem.test".try_into().expect("a name");
+        let host = HOST.try_into().expect("a name");
         let session = ClientConnection::new(Arc::new(config), host).expect("a session");
         let socket = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects");
         socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
@@ -121,10 +120,10 @@ impl Encrypted {
     }
 }
 
-fn start(authority: &Authority, words: &[&str]) -> (Site, u16) {
+fn start(certificates: &Certificates, words: &[&str]) -> (Site, u16) {
     let port = free_port();
     let mut site = Site::prepare(words);
-    let configuration = authority.configuration("server");
+    let configuration = certificates.configuration("server");
     let words: Vec<&str> = configuration.iter().map(String::as_str).collect();
     site.configure(&words);
     site.configure(&["--tls-port", &port.to_string()]);
@@ -134,12 +133,12 @@ fn start(authority: &Authority, words: &[&str]) -> (Site, u16) {
 
 #[test]
 fn clients_use_tls_and_present_a_certificate_when_required() {
-    let authority = Authority::new();
-    authority.sign("server");
-    authority.sign("client");
-    let (site, port) = start(&authority, &[]);
+    let certificates = Certificates::new();
+    certificates.sign("server");
+    certificates.sign("client");
+    let (site, port) = start(&certificates, &[]);
 
-    let mut client = authority.connect(port, Some("client"));
+    let mut client = certificates.connect(port, Some("client"));
     assert_eq!(client.call(&[b"PING"]).expect("a reply"), b"+PONG\r\n");
     // The value exceeds every buffer on the path, in both directions.
     let value = vec![b'x'; 20 << 20];
@@ -152,7 +151,7 @@ fn clients_use_tls_and_present_a_certificate_when_required() {
     // Both ports show the same data.
     assert_eq!(site.client().integer(&["STRLEN", "k"]), 20 << 20);
 
-    assert!(authority.connect(port, None).call(&[b"PING"]).is_err());
+    assert!(certificates.connect(port, None).call(&[b"PING"]).is_err());
     let mut stranger = Client::connect(port);
     stranger.ask(&["PING"]);
     let mut answer = Vec::new();
@@ -161,7 +160,7 @@ fn clients_use_tls_and_present_a_certificate_when_required() {
 
     site.client()
         .ok(&["CONFIG", "SET", "tls-auth-clients", "optional"]);
-    let mut client = authority.connect(port, None);
+    let mut client = certificates.connect(port, None);
     assert_eq!(client.call(&[b"PING"]).expect("a reply"), b"+PONG\r\n");
     // A client that disconnects leaves nothing behind.
     drop(client);
@@ -171,27 +170,34 @@ fn clients_use_tls_and_present_a_certificate_when_required() {
 
 #[test]
 fn the_sentinel_port_uses_tls_if_clients_have_no_other_port() {
-    let authority = Authority::new();
-    authority.sign("server");
+    let certificates = Certificates::new();
+    certificates.sign("server");
     let sentinel = free_port();
     let words = ["--port", "0", "--sentinel-port", &sentinel.to_string()];
-    let (_site, port) = start(&authority, &words);
+    let (_site, port) = start(&certificates, &words);
     let question: [&[u8]; 3] = [b"SENTINEL", b"get-master-addr-by-name", b"mymaster"];
-    let reply = authority.connect(sentinel, Some("server")).call(&question);
+    let reply = certificates
+        .connect(sentinel, Some("server"))
+        .call(&question);
     assert!(reply.unwrap().ends_with(format!("\n{port}\r\n").as_bytes()));
-    assert!(authority.connect(sentinel, None).call(&question).is_err());
+    assert!(
+        certificates
+            .connect(sentinel, None)
+            .call(&question)
+            .is_err()
+    );
 }
 
 #[test]
 fn one_port_serves_and_counts_plaintext_clients_while_they_are_allowed() {
-    let authority = Authority::new();
-    authority.sign("server");
+    let certificates = Certificates::new();
+    certificates.sign("server");
     let sentinel = free_port();
     let metrics = free_port();
     let words = format!(
         "--port 0 --tls-allow-plaintext yes --sentinel-port {sentinel} --metrics-port {metrics}"
     );
-    let (_site, port) = start(&authority, &words.split(' ').collect::<Vec<_>>());
+    let (_site, port) = start(&certificates, &words.split(' ').collect::<Vec<_>>());
     let shows = |sample: &str| get(metrics, "/metrics").1.lines().any(|it| it == sample);
     // The test certificates end in the year 4096.
     assert!(shows(
@@ -199,7 +205,7 @@ fn one_port_serves_and_counts_plaintext_clients_while_they_are_allowed() {
     ));
 
     let clients = [port, sentinel].map(|port| {
-        let reply = authority.connect(port, Some("server")).call(&[b"PING"]);
+        let reply = certificates.connect(port, Some("server")).call(&[b"PING"]);
         assert_eq!(reply.unwrap(), b"+PONG\r\n");
         let mut client = Client::connect(port);
         assert_eq!(client.text(&["PING"]), "PONG");
@@ -222,10 +228,10 @@ fn one_port_serves_and_counts_plaintext_clients_while_they_are_allowed() {
 
 #[test]
 fn a_source_that_allows_plaintext_serves_both_kinds_of_link() {
-    let authority = Authority::new();
-    authority.sign("server");
+    let certificates = Certificates::new();
+    certificates.sign("server");
     let (primary, _) = start(
-        &authority,
+        &certificates,
         &["--server-id", "1", "--tls-allow-plaintext", "yes"],
     );
     primary.client().ok(&["SET", "k", "v"]);
@@ -234,7 +240,7 @@ fn a_source_that_allows_plaintext_serves_both_kinds_of_link() {
             .client()
             .ok(&["CONFIG", "SET", "tls-replication", own]);
         let (replica, _) = start(
-            &authority,
+            &certificates,
             &["--server-id", "0", "--tls-replication", other],
         );
         replica
@@ -247,37 +253,42 @@ fn a_source_that_allows_plaintext_serves_both_kinds_of_link() {
 
 #[test]
 fn certificates_are_replaced_while_the_server_runs() {
-    let authority = Authority::new();
-    authority.sign("server");
-    let (site, port) = start(&authority, &["--tls-auth-clients", "no"]);
+    let certificates = Certificates::new();
+    certificates.sign("server");
+    let (site, port) = start(&certificates, &["--tls-auth-clients", "no"]);
     let shown = || {
-        let mut client = authority.connect(port, None);
+        let mut client = certificates.connect(port, None);
         client.call(&[b"PING"]).expect("a reply");
         client.shown()
     };
     let before = shown();
-    authority.sign("server");
+    certificates.sign("server");
     until("the new certificate is shown", || shown() != before);
 
     // An invalid setting changes nothing.
     let now = shown();
-    std::fs::write(authority.path("wrong"), "no certificate").expect("writes");
+    std::fs::write(certificates.path("wrong"), "no certificate").expect("writes");
     site.client().fails_saying(
-        &["CONFIG", "SET", "tls-cert-file", &authority.text("wrong")],
+        &[
+            "CONFIG",
+            "SET",
+            "tls-cert-file",
+            &certificates.text("wrong"),
+        ],
         "holds no certificate in PEM format",
     );
     assert_eq!(shown(), now);
     let held = site.client().call(&["CONFIG", "GET", "tls-cert-file"]);
     let held = held.as_elements().expect("key and value")[1].as_str();
-    assert_eq!(held, Some(authority.text("server.crt").as_str()));
+    assert_eq!(held, Some(certificates.text("server.crt").as_str()));
 }
 
 #[test]
 fn a_hub_relays_while_the_link_secret_and_the_certificates_change() {
-    let authority = Authority::new();
-    authority.sign("old");
-    authority.sign("new");
-    let files = authority.configuration("old");
+    let certificates = Certificates::new();
+    certificates.sign("old");
+    certificates.sign("new");
+    let files = certificates.configuration("old");
     let mut words: Vec<&str> = files.iter().map(String::as_str).collect();
     words.extend(["--tls-replication", "yes", "--link-secret", "hidden-old"]);
     let mut sites = star_on(&words, Default::default());
@@ -291,7 +302,7 @@ fn a_hub_relays_while_the_link_secret_and_the_certificates_change() {
         links.map(|link| link.partial_resyncs).collect::<Vec<_>>()
     };
     let handshakes = exchange(&sites);
-    let (certificate, key) = (authority.text("new.crt"), authority.text("new.key"));
+    let (certificate, key) = (certificates.text("new.crt"), certificates.text("new.key"));
     let changes: [&[&str]; 3] = [
         &[
             "link-secret",
@@ -319,20 +330,19 @@ fn a_hub_relays_while_the_link_secret_and_the_certificates_change() {
 }
 
 /// Forwards connections, and records their traffic.
-fn listen_in(from: u16, to: u16) -> Arc<Mutex<Vec<u8>>> {
+fn listen_in(from: u16, to: u16) -> (Proxy, Arc<Mutex<Vec<u8>>>) {
     let passed = Arc::new(Mutex::new(Vec::new()));
     let kept = Arc::clone(&passed);
-    forward(from, to, move |chunk, _| {
-        kept.lock().expect("whole").extend_from_slice(chunk);
-    });
-    passed
+    let proxy = Proxy::between(from, to).expect("listens");
+    proxy.observe(move |chunk, _| kept.lock().expect("whole").extend_from_slice(chunk));
+    (proxy, passed)
 }
 
 #[test]
 fn links_are_encrypted() {
     const SECRET: &str = "kept-from-those-who-listen";
-    let authority = Authority::new();
-    authority.sign("server");
+    let certificates = Certificates::new();
+    certificates.sign("server");
     let replicates = |encrypted: &str| {
         let mut sites = ["1", "0"].map(|id| {
             let words = [
@@ -344,13 +354,14 @@ fn links_are_encrypted() {
                 SECRET,
             ];
             let mut site = Site::prepare(&words);
-            let files = authority.configuration("server");
+            let files = certificates.configuration("server");
             site.configure(&files.iter().map(String::as_str).collect::<Vec<_>>());
             site.begin();
             site
         });
         let proxy = free_port();
-        let passed = listen_in(proxy + LINK_PORT_OFFSET, sites[0].port + LINK_PORT_OFFSET);
+        let (_listening, passed) =
+            listen_in(proxy + LINK_PORT_OFFSET, sites[0].port + LINK_PORT_OFFSET);
         sites[0].client().ok(&["SET", "before", SECRET]);
         let [primary, replica] = &mut sites;
         replica
@@ -373,7 +384,7 @@ fn links_are_encrypted() {
 fn traffic_between_clusters_is_encrypted() {
     const VALUE: &str = "kept-from/those:who.listen";
     let (key, port, proxy) = ("5e".repeat(32), free_port(), free_port());
-    let passed = listen_in(proxy, port);
+    let (_listening, passed) = listen_in(proxy, port);
     let east = Site::start(&["--server-id", "1"]);
     let west = Site::start(&["--server-id", "2", "--duplication-port", &port.to_string()]);
     let dial = ["DIAL", "127.0.0.1", &proxy.to_string()];

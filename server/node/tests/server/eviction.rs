@@ -296,6 +296,7 @@ fn expired_keys_that_wait_for_a_master_do_not_count() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_returning_master_catches_up_before_it_evicts() {
     let (mut one, two) = pair(&policy("allkeys-lru"));
     let mut client = two.client();

@@ -26,7 +26,7 @@ const PROBES: [(&str, &str); 12] = [
 fn start(column: &str) -> Vec<Site> {
     match column {
         "Async mode" => vec![Site::start(&[])],
-        "Quorum mode" => crate::quorum::patient_group(&[]).into(),
+        "Quorum mode" => crate::quorum::group(&[]).into(),
         "Several masters" => <[Site; 2]>::from(pair(&[])).into(),
         "Duplicated" => {
             let site = Site::start(&["--server-id", "1"]);

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use tandem_support::proxy::Proxy;
 
 use serde_json::json;
 use tandem_proto::value::Value;
@@ -11,9 +11,9 @@ use tandem_store::database::ScrubStage;
 use tandem_store::{Lsn, checked_json};
 
 use crate::quorum::{
-    PAUSED, await_voters, begin_voters, group, patient_group, promote, shorten_timeout,
+    IMPATIENT, PAUSED, await_voters, begin_voters, group, promote, shorten_timeout,
 };
-use crate::support::{Site, converged, forward, primary_with_replica, until};
+use crate::support::{Site, converged, primary_with_replica, until};
 
 const KEYS: usize = 2_000;
 
@@ -126,7 +126,7 @@ fn the_scrub_finds_what_no_client_reads_and_the_last_copy_stays() {
 
 #[test]
 fn a_voter_keeps_its_seat_with_one_copy_of_its_promises_and_rejoins_without_any() {
-    let [primary, mut voter, _third] = patient_group(&[]);
+    let [primary, mut voter, _third] = group(&[]);
     primary.client().ok(&["SET", "key", "1"]);
     let id = voter.status().instance_id;
     for names in [&["quorum.json"][..], &["quorum.json", "quorum-copy.json"]] {
@@ -149,7 +149,7 @@ fn a_voter_keeps_its_seat_with_one_copy_of_its_promises_and_rejoins_without_any(
 
 #[test]
 fn a_surviving_primary_can_be_promoted_over_voters_that_have_lost_their_disks() {
-    let [primary, mut second, mut third] = patient_group(&[]);
+    let [primary, mut second, mut third] = group(&[]);
     primary.client().ok(&["SET", "key", "1"]);
     second.end();
     third.end();
@@ -199,16 +199,12 @@ fn endless_scripts_on_the_replicas_do_not_stop_the_primary() {
 
 #[test]
 fn a_value_that_takes_longer_than_the_quorum_timeout_to_replicate_is_confirmed() {
-    let words = [PAUSED, &["--quorum-timeout", "1500"]].concat();
+    let words = [PAUSED, IMPATIENT].concat();
     let mut sites = [(); 3].map(|()| Site::prepare(&words));
     let port = crate::support::free_port();
-    forward(port, sites[0].port, |_, _| {});
-    // The primary sends at most 3 MB per second through each connection.
-    forward(port + 2000, sites[0].port + 2000, |chunk, is_reply| {
-        if is_reply {
-            std::thread::sleep(Duration::from_millis(10) * chunk.len() as u32 / (32 << 10));
-        }
-    });
+    let _clients = Proxy::between(port, sites[0].port).expect("listens");
+    let links = Proxy::between(port + 2000, sites[0].port + 2000).expect("listens");
+    links.throttle(3 << 20);
     // Voters return to the address that their primary announces, so it must have no other.
     sites[0].configure(&["--replica-announce-port", &port.to_string()]);
     let voters = [port, sites[1].port, sites[2].port].map(|it| format!("127.0.0.1:{it}"));

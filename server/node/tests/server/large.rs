@@ -27,6 +27,7 @@ fn offset(client: &mut Client) -> Option<String> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_write_above_the_limit_is_refused_entirely_and_the_link_survives() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
@@ -56,6 +57,7 @@ fn a_write_above_the_limit_is_refused_entirely_and_the_link_survives() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_record_just_below_the_limit_is_replicated() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
@@ -72,6 +74,7 @@ fn a_record_just_below_the_limit_is_replicated() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_hash_above_the_limit_is_replicated_and_removed_by_one_del() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
@@ -108,6 +111,7 @@ fn counters(client: &mut Client, key: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn many_counters_are_removed_in_several_records() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();

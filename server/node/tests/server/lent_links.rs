@@ -1,8 +1,8 @@
 //! Links that are lent to the I/O threads of a quorum's primary, and the events that end a loan.
 
-use crate::encrypted::Authority;
-use crate::quorum::{PAUSED, begin_voters, group_on, patient_group, write_alone};
-use crate::support::{Client, Site, TIMEOUT, converged, forward, free_port, until, until_within};
+use crate::encrypted::Certificates;
+use crate::quorum::{PATIENT, PAUSED, begin_voters, group, group_on, write_alone};
+use crate::support::{Client, Site, TIMEOUT, converged, free_port, until, until_within};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -10,8 +10,7 @@ use tandem_config::LINK_PORT_OFFSET;
 use tandem_merge::steady::Reading;
 use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_proto::value::Value;
-
-const PATIENT: &[&str] = &["--quorum-timeout", "15000"];
+use tandem_support::proxy::{Direction, Proxy};
 
 /// Increments `count` until an I/O thread has sent several of these writes itself. Returns the last value.
 fn write_directly(primary: &Site, client: &mut Client) -> i64 {
@@ -34,7 +33,7 @@ fn handshakes(primary: &Site) -> u64 {
 
 /// Runs each kind of work that ends a loan, and checks that the links last and lose nothing.
 fn alternate_with_other_work(words: &[&str]) {
-    let [primary, second, third] = patient_group(&[&["--binlog-file-size", "4mb"], words].concat());
+    let [primary, second, third] = group(&[&["--binlog-file-size", "4mb"], words].concat());
     let before = handshakes(&primary);
     let mut client = primary.client();
     let mut subscriber = third.client();
@@ -64,9 +63,9 @@ fn a_link_is_lent_again_after_large_records_messages_new_databases_and_wait() {
 
 #[test]
 fn a_link_with_tls_is_lent_too() {
-    let authority = Authority::new();
-    authority.sign("server");
-    let files = authority.configuration("server");
+    let certificates = Certificates::new();
+    certificates.sign("server");
+    let files = certificates.configuration("server");
     let mut words: Vec<&str> = files.iter().map(String::as_str).collect();
     words.extend(["--tls-replication", "yes"]);
     alternate_with_other_work(&words);
@@ -74,7 +73,7 @@ fn a_link_with_tls_is_lent_too() {
 
 #[test]
 fn a_lent_link_continues_when_an_ack_opens_its_window() {
-    let [primary, second, third] = patient_group(&["--sync-window-size", "1"]);
+    let [primary, second, third] = group(&["--sync-window-size", "1"]);
     let mut client = primary.client();
     let value = "x".repeat(20_000);
     std::thread::scope(|scope| {
@@ -91,7 +90,7 @@ fn a_lent_link_continues_when_an_ack_opens_its_window() {
 
 #[test]
 fn both_replicas_can_show_the_last_write_although_no_other_follows() {
-    let [primary, second, third] = patient_group(&[]);
+    let [primary, second, third] = group(&[]);
     let count = write_directly(&primary, &mut primary.client());
     for replica in [second, third] {
         replica.client().wait_for_value("count", &count.to_string());
@@ -100,7 +99,7 @@ fn both_replicas_can_show_the_last_write_although_no_other_follows() {
 
 #[test]
 fn a_write_after_a_cut_does_not_pass_a_lent_link() {
-    let [primary, second, third] = patient_group(&[]);
+    let [primary, second, third] = group(&[]);
     write_directly(&primary, &mut primary.client());
     write_alone(&primary, "SET alone 1");
     for replica in [second, third] {
@@ -114,14 +113,15 @@ fn a_voter_that_stops_reading_holds_up_no_write_and_catches_up() {
     let proxy = free_port();
     let trap = Arc::<Trap>::default();
     let on_link = Arc::clone(&trap);
-    let observe = move |chunk: &[u8], is_reply: bool| {
-        if is_reply && chunk.len() > 10_000 {
+    let observe = move |chunk: &[u8], direction| {
+        if direction == Direction::Reply && chunk.len() > 10_000 {
             on_link.pass();
         }
     };
     let port = sites[0].port;
-    forward(proxy, port, |_, _| {});
-    forward(proxy + LINK_PORT_OFFSET, port + LINK_PORT_OFFSET, observe);
+    let _clients = Proxy::between(proxy, port).expect("listens");
+    let links = Proxy::between(proxy + LINK_PORT_OFFSET, port + LINK_PORT_OFFSET).expect("listens");
+    links.observe(observe);
     // Voters return to the address that their primary announces, so it must have no other.
     sites[0].configure(&["--replica-announce-port", &proxy.to_string()]);
     let voters = [proxy, sites[1].port, sites[2].port].map(|it| format!("127.0.0.1:{it}"));
@@ -184,7 +184,7 @@ fn a_stalled_io_thread_holds_up_no_write_of_another() {
     let trap = Arc::<Trap>::default();
     let mut machines: [Machine; 3] = Default::default();
     machines[0].clocks = trap.clone();
-    let [primary, _second, _third] = group_on(PATIENT, &machines);
+    let [primary, _second, _third] = group_on(&[], &machines);
     let written = Arc::<AtomicU64>::default();
     let is_over = Arc::<AtomicBool>::default();
     // Connections go to the two threads in turn.

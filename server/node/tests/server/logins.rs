@@ -2,7 +2,7 @@
 
 use crate::gate::Gate;
 use crate::quorum::{
-    await_voters, cut_links, patient_group, promote, send_alone, start_voters, write_alone,
+    await_voters, cut_links, group, promote, send_alone, start_voters, write_alone,
 };
 use crate::support::{Client, Site, assert_error, free_port, simple, until};
 use crate::waiting::{await_loss, default_group};
@@ -68,7 +68,7 @@ fn new_users_passwords_and_rules_wait_for_the_majority_and_the_old_ones_work() {
 
 #[test]
 fn a_user_that_a_failover_discards_never_logs_in() {
-    let [old, new, _third] = patient_group(&[]);
+    let [old, new, _third] = group(&[]);
     write_alone(&old, "ACL SETUSER lost on >word");
     let mut client = old.client();
     client.fails_with(&["AUTH", "lost", "word"], "MASTERDOWN");

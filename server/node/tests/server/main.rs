@@ -27,6 +27,7 @@ mod feed;
 mod files;
 mod gate;
 mod healing;
+mod holds;
 mod import;
 mod info;
 mod keyspace_events;

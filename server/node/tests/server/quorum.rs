@@ -11,20 +11,19 @@ use tandem_proto::value::Value;
 
 pub(crate) const PAUSED: &[&str] = &["--election-timeout", "0"];
 
-/// Starts three voters whose elections are paused. The first is the primary. A stall of the machine can exceed their
-/// `quorum-timeout`, so most tests use [`patient_group`].
+/// A `quorum-timeout` that outlasts the stalls of a busy machine.
+pub(crate) const PATIENT: &[&str] = &["--quorum-timeout", "15000"];
+/// A `quorum-timeout` for the tests that wait for it. A stall of the machine can exceed it.
+pub(crate) const IMPATIENT: &[&str] = &["--quorum-timeout", "1500"];
+
+/// Starts three [`PATIENT`] voters whose elections are paused. The first is the primary.
 pub(crate) fn group(words: &[&str]) -> [Site; 3] {
     group_on(words, &Default::default())
 }
 
-/// Like [`group`], with a `quorum-timeout` that outlasts the stalls of a busy machine.
-pub(crate) fn patient_group(words: &[&str]) -> [Site; 3] {
-    group(&[words, &["--quorum-timeout", "15000"]].concat())
-}
-
 /// Like [`group`], with a separate machine for each voter.
 pub(crate) fn group_on(words: &[&str], machines: &[Machine; 3]) -> [Site; 3] {
-    start_voters(&[&["--quorum-timeout", "1500"], words].concat(), machines)
+    start_voters(&[PATIENT, words].concat(), machines)
 }
 
 /// Like [`group_on`], without a `quorum-timeout`.
@@ -135,7 +134,7 @@ pub(crate) fn set_aside(site: &Site) -> String {
 
 #[test]
 fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
-    let [primary, _second, mut third] = patient_group(&["--notify-keyspace-events", "KA"]);
+    let [primary, _second, mut third] = group(&["--notify-keyspace-events", "KA"]);
     third.end();
     set(&primary, "confirmed");
     let (mut subscriber, mut blocked) = (primary.client(), primary.client());
@@ -163,7 +162,7 @@ fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
 #[test]
 fn either_replica_can_end_under_load_and_the_other_has_all_writes() {
     for ended in [1, 2] {
-        let mut sites = patient_group(&[]);
+        let mut sites = group(&[]);
         let mut client = sites[0].client();
         for count in 1..=600 {
             match count {
@@ -179,7 +178,7 @@ fn either_replica_can_end_under_load_and_the_other_has_all_writes() {
 
 #[test]
 fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
-    let [mut old, new, third] = patient_group(&[]);
+    let [mut old, new, third] = group(&[]);
     let mut client = old.client();
     client.expect(&[
         ("INCRBY id 5", "5"),
@@ -222,7 +221,7 @@ fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
 
 #[test]
 fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
-    let [mut old, new, _third] = patient_group(&[]);
+    let [mut old, new, _third] = group(&[]);
     set(&old, "kept");
     old.client()
         .fails_with(&["MOVE", "kept", "1"], "ERR MOVE is not atomic");
@@ -248,7 +247,7 @@ fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
 
 #[test]
 fn a_promotion_collects_a_write_that_only_another_replica_has() {
-    let [mut old, lagging, _third] = patient_group(&[]);
+    let [mut old, lagging, _third] = group(&[]);
     cut_links(&lagging, "1000");
     set(&old, "acknowledged");
     old.end();
@@ -267,7 +266,7 @@ fn empty_voters_in_a_full_resync_can_replace_their_primary() {
     let Value::Bulk(backup) = client.call(&["TANDEM", "BACKUP", "0"]) else {
         panic!("a backup");
     };
-    let [mut old, second, third] = patient_group(&["--throttle-bytes-per-second", "1000"]);
+    let [mut old, second, third] = group(&["--throttle-bytes-per-second", "1000"]);
     let mut restoring = old.client();
     restoring.ask(&[&b"TANDEM"[..], b"RESTORE", b"0", b"0", &backup]);
     until("both voters resync", || {
@@ -283,7 +282,7 @@ fn empty_voters_in_a_full_resync_can_replace_their_primary() {
 
 #[test]
 fn an_instance_that_has_lost_its_disk_does_not_make_a_majority() {
-    let [mut old, mut lagging, mut wiped] = patient_group(&[]);
+    let [mut old, mut lagging, mut wiped] = group(&[]);
     lagging.end();
     set(&old, "acknowledged");
     old.end();
@@ -318,7 +317,7 @@ impl Clocks for Boot {
 #[test]
 fn a_voter_whose_machine_has_crashed_counts_only_if_it_synced_its_writes() {
     for (policy, is_promoted) in [("everysec", false), ("always", true)] {
-        let [mut old, new, mut crashed] = patient_group(&["--appendfsync", policy]);
+        let [mut old, new, mut crashed] = group(&["--appendfsync", policy]);
         set(&old, "acknowledged");
         old.end();
         let file = crashed.directory().join("quorum.json");
@@ -340,7 +339,7 @@ fn a_voter_whose_machine_has_crashed_counts_only_if_it_synced_its_writes() {
 
 #[test]
 fn a_planned_failover_leaves_no_write_in_doubt() {
-    let [old, new, _third] = patient_group(&[]);
+    let [old, new, _third] = group(&[]);
     let count = |mut client: Client| {
         let replies = std::iter::repeat_with(|| client.call(&["INCR", "id"]));
         let ids = replies.map_while(|reply| match reply {
@@ -484,7 +483,7 @@ fn a_delayed_promotion_does_not_bring_back_earlier_voters() {
 
 #[test]
 fn a_follower_takes_no_records_from_a_former_primary() {
-    let [mut old, new, follower] = patient_group(&[]);
+    let [mut old, new, follower] = group(&[]);
     set(&old, "kept");
     write_alone(&old, "SET lost 1");
     old.client().ok(&["TANDEM", "DEMOTE", "1"]);
@@ -502,7 +501,7 @@ fn a_follower_takes_no_records_from_a_former_primary() {
 
 #[test]
 fn a_follower_receives_no_write_that_a_majority_lacks() {
-    let [primary, _second, _third] = patient_group(&["--repl-timeout", "2"]);
+    let [primary, _second, _third] = group(&["--repl-timeout", "2"]);
     let mut tap = Tap::follow(&primary);
     set(&primary, "confirmed");
     assert_eq!(tap.commands(2), ["SELECT 0", "SET confirmed 1"]);
@@ -512,7 +511,7 @@ fn a_follower_receives_no_write_that_a_majority_lacks() {
 
 #[test]
 fn a_promotion_inside_a_transaction_is_refused() {
-    let [primary, replica, _third] = patient_group(&[]);
+    let [primary, replica, _third] = group(&[]);
     let mut client = replica.client();
     client.expect(&[("MULTI", "OK"), ("REPLICAOF NO ONE", "QUEUED")]);
     let refusal = client.line("EXEC");

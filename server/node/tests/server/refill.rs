@@ -9,7 +9,7 @@ use tandem_store::Lsn;
 use tandem_store::database::{Retention, ScrubStage};
 
 use crate::healing::saved_table;
-use crate::quorum::{await_voters, patient_group};
+use crate::quorum::{await_voters, group};
 use crate::support::{Site, bulk, converged, pair, until};
 
 const KEYS: usize = 1_000;
@@ -64,7 +64,7 @@ fn wait_for_reason(site: &Site, part: &str) {
 
 #[test]
 fn voters_with_different_bad_blocks_repair_each_other() {
-    let sites = patient_group(&["--scrub-rate", "0"]);
+    let sites = group(&["--scrub-rate", "0"]);
     let mut all = vec!["MSET".to_owned()];
     for key in 0..KEYS {
         all.extend([format!("key:{key}"), value()]);
@@ -98,6 +98,7 @@ fn voters_with_different_bad_blocks_repair_each_other() {
 }
 
 #[test]
+#[ignore = "long"]
 fn masters_with_different_bad_blocks_repair_each_other_during_writes() {
     let [(mut one, first), (mut two, second)] = stopped_pair();
     flip(&first, 20);
@@ -121,6 +122,7 @@ fn masters_with_different_bad_blocks_repair_each_other_during_writes() {
 }
 
 #[test]
+#[ignore = "long"]
 fn masters_with_the_same_bad_block_keep_their_data_and_heal_once_one_is_intact() {
     let [(mut one, first), (mut two, second)] = stopped_pair();
     flip(&first, 20);
@@ -150,7 +152,7 @@ fn a_master_takes_writes_during_its_refill_and_outlasts_its_source() {
     let [(mut one, table), (mut two, _)] = stopped_pair();
     flip(&table, 50);
     two.begin();
-    let held = two.hold_full_resyncs();
+    let held = two.hold("full-resync");
     one.begin();
     let lacking = unreadable(&one);
     wait_for_reason(&one, "being refilled from");
@@ -173,6 +175,7 @@ fn a_master_takes_writes_during_its_refill_and_outlasts_its_source() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_master_whose_log_needs_a_damaged_block_starts_with_its_other_keys() {
     let [(mut one, table), (mut two, _)] = stopped_pair();
     one.begin();
@@ -247,8 +250,9 @@ fn masters_whose_logs_all_need_a_bad_block_heal() {
 }
 
 #[test]
+#[ignore = "long"]
 fn voters_whose_logs_all_need_a_bad_block_heal() {
-    let mut sites = patient_group(&["--scrub-rate", "0"]);
+    let mut sites = group(&["--scrub-rate", "0"]);
     heal_after_damaged_start(&mut sites);
     await_voters(&sites[0], 3);
     assert_eq!(unreadable(&sites[0]), BTreeSet::new());

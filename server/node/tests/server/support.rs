@@ -1,22 +1,25 @@
 //! Servers in this process, and clients that speak plain RESP to them.
 
 use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
-use std::io::{Read as _, Write as _};
-use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
+use std::io::Write as _;
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tandem_config::Config;
+use tandem_node::base::holds::Task;
 use tandem_node::base::machine::Machine;
 use tandem_node::process::start::Running;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::{Value, encode_command};
 use tandem_store::Database;
 use tandem_support::client;
+use tandem_support::hold::Hold;
+use tandem_support::settled::Settling;
 use tempfile::TempDir;
 
-/// Usual timeout of a wait.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+/// Usual timeout of a wait. Background threads have a low priority, so a busy machine can delay them for long.
+pub(crate) const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Waits until `holds`; fails with `what` after [`TIMEOUT`].
 pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
@@ -25,43 +28,12 @@ pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
 
 /// Like [`until`], with another timeout.
 pub(crate) fn until_within(timeout: Duration, what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + timeout;
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    client::wait_for(what, timeout, || Ok(holds().then_some(()))).expect("the wait ends");
 }
 
 /// A client port whose link port is free, too.
 pub(crate) fn free_port() -> u16 {
     tandem_support::ports::free().expect("a free port")
-}
-
-/// Forwards connections between two ports. `observe` first sees each chunk, and whether it comes from `to`.
-pub(crate) fn forward(from: u16, to: u16, observe: impl Fn(&[u8], bool) + Clone + Send + 'static) {
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, from)).expect("listens");
-    let copy = move |mut source: TcpStream, mut sink: TcpStream, is_reply: bool| {
-        let observe = observe.clone();
-        std::thread::spawn(move || {
-            let mut chunk = vec![0; 32 << 10];
-            while let Ok(count @ 1..) = source.read(&mut chunk) {
-                observe(&chunk[..count], is_reply);
-                if sink.write_all(&chunk[..count]).is_err() {
-                    break;
-                }
-            }
-            drop(sink.shutdown(Shutdown::Both));
-        });
-    };
-    std::thread::spawn(move || {
-        let share = |socket: &TcpStream| socket.try_clone().expect("a socket");
-        for client in listener.incoming().map_while(Result::ok) {
-            if let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, to)) {
-                copy(share(&client), share(&server), false);
-                copy(server, client, true);
-            }
-        }
-    });
 }
 
 /// A server with a directory and a port of its own, which it keeps across restarts.
@@ -248,15 +220,15 @@ impl Site {
         failure.map_or(Ok(()), |(_, reason)| Err(reason))
     }
 
-    /// Keeps it from beginning to send a full resync, until the result is dropped.
-    pub(crate) fn hold_full_resyncs(&self) -> impl Sized + use<> {
+    /// Holds a background task until the result is dropped.
+    pub(crate) fn hold(&self, task: &'static str) -> Hold {
+        Hold::begin((Ipv4Addr::LOCALHOST, self.port).into(), task).expect("the task is held")
+    }
+
+    /// Whether a held task has a step to take.
+    pub(crate) fn is_stepping(&self, task: Task) -> bool {
         let server = self.running.as_ref().expect("it runs").server();
-        let slots = &server
-            .links()
-            .expect("it has links")
-            .endpoint()
-            .full_resyncs;
-        std::iter::from_fn(|| slots.take()).collect::<Vec<_>>()
+        server.instance.holds[task].is_stepping()
     }
 
     /// Returns how often its I/O threads have sent records to a voter themselves.
@@ -522,15 +494,12 @@ pub(crate) fn bulk(text: &str) -> Value {
 
 /// Waits until a replica's link is up.
 pub(crate) fn wait_for_link(replica: &Site) {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
+    let is_up = client::wait_for("the link is up", TIMEOUT, || {
         let shown = replica.client().text(&["INFO", "replication"]);
-        if shown.contains("master_link_status:up") {
-            return;
-        }
-        assert!(Instant::now() < deadline, "the link never came up: {shown}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+        anyhow::ensure!(shown.contains("master_link_status:up"), "{shown}");
+        Ok(Some(()))
+    });
+    is_up.expect("the wait ends");
 }
 
 /// Waits until a replica's link is up on both sides: the primary learns last that a full resync is done.
@@ -569,12 +538,16 @@ pub(crate) fn pair_on(words: &[&str], machines: [Machine; 2]) -> (Site, Site) {
     (one, two)
 }
 
-/// Waits until two instances have the same visible data.
+/// Waits until two instances have [settled](Settling), with the same visible data.
+#[track_caller]
 pub(crate) fn converged(one: &Site, two: &Site) {
-    until("equal digests", || {
-        let digest = |site: &Site| site.client().text(&["DEBUG", "DIGEST"]);
-        digest(one) == digest(two)
+    let digest = |site: &Site| site.client().text(&["DEBUG", "DIGEST"]);
+    let mut settling = Settling::default();
+    let equal = client::wait_for("equal digests", TIMEOUT, || {
+        settling.check(&[one.status(), two.status()])?;
+        Ok((digest(one) == digest(two)).then_some(()))
     });
+    equal.expect("the instances converge");
 }
 
 /// Starts a hub and a member on each of these machines, and links them. The hub comes first.

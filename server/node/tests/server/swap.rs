@@ -256,7 +256,7 @@ fn other_masters_duplications_and_quorums_exclude_a_swap() {
         assert!(client.line(line).contains("SWAPDB has run"));
     }
 
-    let voters = crate::quorum::patient_group(&[]);
+    let voters = crate::quorum::group(&[]);
     voters[0].client().ok(&["SET", "k", "v"]);
     assert!(refusal(&voters[0]).contains("in quorum mode"));
 }

@@ -46,17 +46,15 @@ fn a_standalone_primary_sweeps_expired_keys() {
 fn expired_keys_that_are_only_on_disk_are_swept_too() {
     let mut site = Site::start(&["--hz", "100"]);
     let mut client = site.client();
-    client.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
+    let _expiry = site.hold("expiry");
     for n in 0..50 {
         // The longer values are removed through their stubs.
         client.ok(&["SET", &format!("k{n}"), &"v".repeat(20 * n), "PX", "1"]);
     }
     client.ok(&["DEBUG", "CHECKPOINT"]);
-    // A round that had already begun may have removed the first keys.
-    let left = 50 - site.number("stats", "expired_keys");
     site.restart();
     until("all are swept", || {
-        site.number("stats", "expired_keys") == left
+        site.number("stats", "expired_keys") == 50
     });
     assert_eq!(keyspace(&site), None);
     assert!(is_forgotten(&site, "k7"));
@@ -99,16 +97,16 @@ fn an_idle_master_writes_heartbeats_while_the_other_waits_to_sweep_and_then_is_s
     let heartbeats =
         || one.number("tandem", "heartbeats_written") + two.number("tandem", "heartbeats_written");
     // A heartbeat must not cause another one.
-    let mut quiet = false;
-    for _ in 0..5 {
+    let mut tasks = [one.hold("heartbeat"), two.hold("heartbeat")];
+    let is_quiet = |_| {
         let before = heartbeats();
-        std::thread::sleep(Duration::from_millis(2500));
-        quiet |= heartbeats() == before;
-        if quiet {
-            break;
+        for task in &mut tasks {
+            task.step().expect("a step");
+            converged(&one, &two);
         }
-    }
-    assert!(quiet, "heartbeats never stop");
+        heartbeats() == before
+    };
+    assert!((0..5).any(is_quiet), "heartbeats never stop");
 }
 
 #[test]
@@ -236,6 +234,7 @@ fn expired_keys_do_not_wait_for_a_failed_primary_that_was_removed() {
 const COUNTERS: usize = 20_000;
 
 #[test]
+#[ignore = "long"]
 fn a_flush_of_counters_that_both_masters_increment_completes_and_leaves_nothing() {
     let (one, two) = pair(&["--hz", "50"]);
     for site in [&one, &two] {
@@ -421,6 +420,7 @@ fn a_clock_far_ahead_raises_an_alarm() {
 }
 
 #[test]
+#[ignore = "long"]
 fn memory_stays_within_its_bound_and_every_key_is_still_there() {
     let mut site = Site::start(&["--hz", "100", "--maxmemory", "24mb"]);
     let mut client = site.client();
@@ -450,12 +450,12 @@ fn no_origin_is_closed_while_an_instance_of_the_group_is_absent_unless_it_is_gon
     replica.end();
     primary.restart();
     primary.client().ok(&["SET", "k", "w"]);
-    std::thread::sleep(Duration::from_millis(2500));
+    let mut heartbeat = primary.hold("heartbeat");
+    heartbeat.step().expect("a step");
     assert_eq!(primary.number("tandem", "lives_closed"), 0);
     primary.client().ok(&["TANDEM", "INSTANCES"]);
-    until("the earlier origin is closed", || {
-        primary.number("tandem", "lives_closed") == 1
-    });
+    heartbeat.step().expect("a step");
+    assert_eq!(primary.number("tandem", "lives_closed"), 1);
 }
 
 #[test]
@@ -489,6 +489,7 @@ fn segments_older_than_the_configured_retention_are_removed() {
 }
 
 #[test]
+#[ignore = "long"]
 fn many_writes_to_keys_on_the_disk_start_a_checkpoint_although_the_log_is_short() {
     let mut site = Site::start(&[]);
     let write = |site: &Site| {

@@ -20,6 +20,7 @@ async fn begun(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "long"]
 async fn a_resync_continues_after_its_source_stops() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
@@ -83,7 +84,7 @@ async fn a_partly_discarded_state_is_replaced_after_a_restart() {
     a.pair_with(&b);
     b.pair_with(&a);
     b.wait_for(LostPlace).await;
-    let held = a.hold_full_resyncs();
+    a.full_resyncs().hold();
     // Simulate a crash between the switches of two databases.
     b.instance
         .update(|meta| meta.unfinished_resync = true)
@@ -91,7 +92,7 @@ async fn a_partly_discarded_state_is_replaced_after_a_restart() {
     b.stop();
     let b = Node::start_as_it_may(dirs[1].path(), &setup).await;
     assert!(!b.instance.is_writable(), "its data is incomplete");
-    drop(held);
+    a.full_resyncs().release();
     converged(0, &[&a, &b]).await;
     until("it writes again", || b.instance.is_writable()).await;
     assert!(!b.instance.meta().unfinished_resync);

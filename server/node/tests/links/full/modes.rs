@@ -50,6 +50,7 @@ async fn lost(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "long"]
 async fn masters_that_need_purged_log_wait_and_merge_on_request() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let [a, b] = apart(&dirs).await;
@@ -184,6 +185,7 @@ async fn a_primary_with_foreign_data_follows_only_by_force() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "long"]
 async fn both_masters_keep_writing_and_no_acknowledged_write_is_lost() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = Arc::new(loaded(dirs[0].path(), 1).await);

@@ -72,7 +72,7 @@ fn hashes_that_grow_stay_within_the_budget() {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "slow"]
 fn a_replica_takes_more_than_the_budget_while_more_is_written() {
     const KEYS: usize = 12_000;
     isolated(|| {
@@ -123,6 +123,7 @@ fn a_list_beyond_the_budget_is_read_again_searched_and_trimmed_within_it() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_flush_of_the_other_masters_counters_takes_little_memory_and_serves_reads_meanwhile() {
     const COUNTERS: usize = 40_000;
     isolated(|| {

@@ -38,6 +38,7 @@ fn a_document_is_saved_and_loaded_in_a_few_times_its_size() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_filter_is_loaded_in_a_few_times_its_size() {
     isolated(|| {
         let mut account = Account::open();

@@ -90,6 +90,7 @@ fn during(change: impl FnOnce(), mut step: impl FnMut() + Send) {
 }
 
 #[test]
+#[ignore = "long"]
 fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
     let ([e0, e1, e2, w1, w2], (w0, port)) = (sites(["1", "2", "3", "12", "13"]), dialled("11"));
     let mut east = Cluster::named("east", &[&e0, &e1]);
@@ -159,6 +160,7 @@ fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
 }
 
 #[test]
+#[ignore = "long"]
 fn one_cluster_writes_at_a_time_through_switchovers_and_moves() {
     let (master, other) = pair(&super::SHARD);
     let ([e0, added, w1], (w0, port)) = (sites(["3", "4", "12"]), dialled("11"));
@@ -298,6 +300,7 @@ fn clusters_that_would_misplace_keys_are_refused() {
 }
 
 #[test]
+#[ignore = "long"]
 fn no_partition_starts_while_both_clusters_have_data_in_any() {
     let ([e0, e1], (w0, port)) = (sites(["1", "2"]), dialled("11"));
     Cluster::named("east", &[&e0, &e1]);

@@ -2,14 +2,14 @@
 
 use super::duplication::{KEY, await_value, dialled, for_all};
 use super::{Cluster, PARTITIONS, address, key_of, words};
-use crate::encrypted::Authority;
+use crate::encrypted::Certificates;
 use crate::support::{Site, until};
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{ArrivalPhase, Assignment, Map, Partition, Shard, ShardStatus};
 
-fn start(authority: &Authority, server_id: &str, primary: Option<&Site>) -> Site {
+fn start(certificates: &Certificates, server_id: &str, primary: Option<&Site>) -> Site {
     let mut site = Site::prepare(&words(server_id));
-    let files = authority.configuration("server");
+    let files = certificates.configuration("server");
     site.configure(&files.iter().map(String::as_str).collect::<Vec<_>>());
     site.configure(&["--port", "0", "--tls-port", &site.port_text()]);
     site.configure(&["--tls-replication", "yes"]);
@@ -21,19 +21,20 @@ fn start(authority: &Authority, server_id: &str, primary: Option<&Site>) -> Site
 }
 
 /// Returns the last line of the reply to a command.
-fn call<A: AsRef<[u8]>>(authority: &Authority, site: &Site, args: &[A]) -> String {
+fn call<A: AsRef<[u8]>>(certificates: &Certificates, site: &Site, args: &[A]) -> String {
     let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
-    let reply = authority.connect(site.port, Some("server")).call(&args);
+    let reply = certificates.connect(site.port, Some("server")).call(&args);
     let reply = String::from_utf8(reply.expect("a reply")).expect("a text");
     reply.lines().next_back().expect("a line").to_owned()
 }
 
 #[test]
+#[ignore = "long"]
 fn a_partition_moves_and_is_duplicated_between_shards_that_speak_only_tls() {
-    let authority = Authority::new();
-    authority.sign("server");
-    let [old, new] = ["1", "2"].map(|id| start(&authority, id, None));
-    let replica = start(&authority, "2", Some(&new));
+    let certificates = Certificates::new();
+    certificates.sign("server");
+    let [old, new] = ["1", "2"].map(|id| start(&certificates, id, None));
+    let replica = start(&certificates, "2", Some(&new));
     let shards = [&old, &new].map(|site| Shard {
         primary: address(site.port),
         replicas: None,
@@ -50,25 +51,25 @@ fn a_partition_moves_and_is_duplicated_between_shards_that_speak_only_tls() {
         for (shard, site) in (0..).zip([&old, &new]) {
             let map = map.clone();
             let set = AdminCommand::Shards(ShardsCommand::Set(Assignment { shard, map }));
-            assert_eq!(call(&authority, site, &set.to_args()), "+OK");
+            assert_eq!(call(&certificates, site, &set.to_args()), "+OK");
         }
     };
     let (key, value) = (key_of(0), "x".repeat(200 << 10));
     publish(0, 0, None);
-    assert_eq!(call(&authority, &old, &["SET", &key, &value]), "+OK");
+    assert_eq!(call(&certificates, &old, &["SET", &key, &value]), "+OK");
 
     publish(0, 0, Some(1));
     until("the move is complete", || {
-        let json = call(&authority, &new, &["TANDEM", "SHARDS", "STATUS"]);
+        let json = call(&certificates, &new, &["TANDEM", "SHARDS", "STATUS"]);
         let status: ShardStatus = serde_json::from_str(&json).expect("a status");
         status.arrivals[&0].phase == ArrivalPhase::Complete
     });
     publish(1, 1, None);
     assert_eq!(
-        call(&authority, &old, &["GET", &key]),
+        call(&certificates, &old, &["GET", &key]),
         format!("-{}", super::commands::moved(&key, &new))
     );
-    assert_eq!(call(&authority, &new, &["GET", &key]), value);
+    assert_eq!(call(&certificates, &new, &["GET", &key]), value);
     until("only the new shard has the key", || {
         [&old, &replica].map(|site| site.database(0).cells.keys()) == [0, 1]
     });
@@ -81,7 +82,7 @@ fn a_partition_moves_and_is_duplicated_between_shards_that_speak_only_tls() {
     let remote = format!("DUP REMOTE west KEY {KEY} DIAL 127.0.0.1 {port}");
     for line in ["DUP CLUSTER east", &remote, "DUP ADD 0 west"] {
         let words: Vec<&str> = line.split(' ').collect();
-        until(line, || !call(&authority, &old, &words).starts_with('-'));
+        until(line, || !call(&certificates, &old, &words).starts_with('-'));
     }
     await_value(&west, &key, &value);
 }

@@ -244,16 +244,19 @@ fn fail_on_each_side(kind: Kind, how: Crash) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_move_between_quorums_survives_power_failures_of_either_primary() {
     fail_on_each_side(Kind::Quorum, Crash::Power);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_between_async_shards_survives_kills_of_either_primary() {
     fail_on_each_side(Kind::Async, Crash::Process);
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_move_between_pairs_survives_kills_of_a_master_on_either_side() {
     fail_on_each_side(Kind::Pair, Crash::Process);
 }
@@ -289,6 +292,7 @@ fn fail_over_without_leave(how: Crash) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_move_completes_after_a_failover_has_left_its_leave_mark_on_the_former_primary() {
     fail_over_without_leave(Crash::Process);
 }

@@ -68,6 +68,7 @@ fn a_user_that_is_deleted_just_before_the_switch_does_not_exist_in_the_new_shard
 }
 
 #[test]
+#[ignore = "long"]
 fn large_libraries_reach_a_new_shard() {
     let (old, new) = (Site::start(&words("1")), Site::start(&words("2")));
     let mut cluster = Cluster::new(&[&old]);

@@ -48,7 +48,7 @@ fn a_message_reaches_every_instance_once_and_in_order_while_a_shard_is_down() {
 
 #[test]
 fn another_shard_hears_of_a_write_only_when_a_majority_has_it() {
-    let [primary, _second, _third] = crate::quorum::patient_group(&words("1"));
+    let [primary, _second, _third] = crate::quorum::group(&words("1"));
     let other = Site::start(&words("2"));
     Cluster::new(&[&primary, &other]);
     let mut subscriber = other.client();

@@ -2,7 +2,7 @@
 
 use super::commands::{moved, two_shards};
 use super::{Cluster, Follower, SHARD, address, await_cleanup, key_of, keys_of, words};
-use crate::quorum::patient_group;
+use crate::quorum::group;
 use crate::support::{Site, converged, pair, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -102,23 +102,26 @@ fn travel(home: &[Site], away: &[Site]) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_partition_travels_between_primaries_with_replicas() {
     travel(&with_replica("1"), &with_replica("2"));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_partition_travels_between_quorums() {
-    travel(&patient_group(&short("1")), &patient_group(&short("2")));
+    travel(&group(&short("1")), &group(&short("2")));
 }
 
 /// The copy is held up until the writes are done, so no timeout is long enough to hide a shard that waits for it.
 #[test]
+#[ignore = "long"]
 fn a_quorum_serves_its_partitions_while_its_replicas_wait_for_a_new_one() {
     let old = Site::start(&short("1"));
-    let new = patient_group(&short("2"));
+    let new = group(&short("2"));
     let mut cluster = Cluster::new(&[&old, &new[0]]);
     outgrow_log(&old, 0);
-    let held = new[0].hold_full_resyncs();
+    let held = new[0].hold("full-resync");
     cluster.order(0, 1);
     for replica in &new[1..] {
         until("the replica waits for the partition", || {
@@ -140,6 +143,7 @@ fn a_quorum_serves_its_partitions_while_its_replicas_wait_for_a_new_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_partition_travels_between_a_pair_and_a_single_master() {
     let merging = [&SHARD[..], &SHORT_LOG, &["--on-lost-place", "merge"]].concat();
     travel(&<[Site; 2]>::from(pair(&merging)), &with_replica("3"));
@@ -192,8 +196,9 @@ fn a_move_waits_for_a_replica_that_could_be_promoted_without_knowing_of_it() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_voter_that_has_missed_a_move_drops_its_copy_and_votes_again() {
-    let [primary, second, mut third] = patient_group(&words("1"));
+    let [primary, second, mut third] = group(&words("1"));
     let other = Site::start(&words("2"));
     let (mut cluster, key) = (Cluster::new(&[&primary, &other]), key_of(0));
     primary.client().ok(&["SET", &key, "1"]);

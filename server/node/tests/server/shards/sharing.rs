@@ -167,7 +167,7 @@ fn the_configuration_wins_at_a_start_until_the_setting_is_repeated() {
 #[test]
 fn another_shard_gets_a_user_only_when_a_majority_has_it() {
     let first = Site::start(&words("1"));
-    let [primary, _second, _third] = crate::quorum::patient_group(&words("2"));
+    let [primary, _second, _third] = crate::quorum::group(&words("2"));
     let _cluster = Cluster::new(&[&first, &primary]);
     crate::quorum::write_alone(&primary, "ACL SETUSER app on >word");
     first.client().expect(&[("ACL USERS", "[default]")]);

@@ -1,7 +1,7 @@
 //! The instances of a shard, on simulated machines that can fail.
 
 use crate::gate::Gate;
-use crate::quorum::{Boot, await_voters, group_on};
+use crate::quorum::{Boot, IMPATIENT, await_voters, group_on};
 use crate::shards::{SHARD, words};
 use crate::support::{Site, pair_on, until, wait_for_replica};
 use std::sync::Arc;
@@ -78,7 +78,7 @@ impl Group {
         let [first, second, _] = machines.clone();
         let server_id = (10 + shard).to_string();
         let sites: Vec<Site> = match kind {
-            Kind::Quorum => group_on(&words(&server_id), &machines).into(),
+            Kind::Quorum => group_on(&[IMPATIENT, &words(&server_id)].concat(), &machines).into(),
             Kind::Async => {
                 let [mut primary, mut replica] =
                     [(); 2].map(|()| Site::prepare(&words(&server_id)));

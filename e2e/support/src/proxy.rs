@@ -1,4 +1,4 @@
-//! A TCP proxy between two instances: it delays, throttles or cuts their traffic.
+//! A TCP proxy between two instances: it delays, throttles, cuts or observes their traffic.
 //!
 //! Links use the client port + 2000. A proxy therefore has a pretended client port whose link port
 //! it listens on, to be written into `double-master-port` or `REPLICAOF`.
@@ -7,14 +7,14 @@ use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
-use super::ports::{self, LINK_OFFSET};
+use crate::ports::{self, LINK_OFFSET};
 
 /// Time after which a thread notices that its proxy was dropped.
 const WAIT_MAX: Duration = Duration::from_millis(50);
@@ -22,8 +22,20 @@ const CHUNK_BYTES: usize = 32 << 10;
 /// Maximum number of delayed chunks in one direction. Beyond it, the sender gets backpressure.
 const WAITING_CHUNKS_MAX: usize = 4096;
 
-#[derive(Debug, Default)]
+/// The direction of traffic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Direction {
+    /// From the side that has connected.
+    Request,
+    /// From the target.
+    Reply,
+}
+
+type Observer = Box<dyn Fn(&[u8], Direction) + Send + Sync>;
+
+#[derive(Default)]
 struct Shared {
+    observer: OnceLock<Observer>,
     delay_us: AtomicU64,
     bytes_per_second: AtomicU64,
     bytes_max: AtomicU64,
@@ -35,7 +47,6 @@ struct Shared {
 }
 
 /// A proxy for the links of one instance. Drop stops it.
-#[derive(Debug)]
 pub struct Proxy {
     port: u16,
     shared: Arc<Shared>,
@@ -51,8 +62,17 @@ impl Proxy {
     /// Starts a proxy to any port. It listens on the link port of [`Self::port`].
     pub fn to_port(target: u16) -> Result<Self> {
         let port = ports::free()?;
+        Self::listen(port, port + LINK_OFFSET, target)
+    }
+
+    /// Starts a proxy from one port to another. [`Self::port`] returns the first.
+    pub fn between(port: u16, target: u16) -> Result<Self> {
+        Self::listen(port, port, target)
+    }
+
+    fn listen(port: u16, listening_port: u16, target: u16) -> Result<Self> {
         let to = SocketAddr::from((Ipv4Addr::LOCALHOST, target));
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port + LINK_OFFSET))
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, listening_port))
             .context("failed to listen as a proxy")?;
         listener.set_nonblocking(true)?;
         let shared = Arc::new(Shared::default());
@@ -70,6 +90,12 @@ impl Proxy {
     /// The client port that it pretends to have.
     pub fn port(&self) -> u16 {
         self.port
+    }
+
+    /// Shows each chunk to `observer` before it is forwarded. While that blocks, the chunk's direction stands still.
+    pub fn observe(&self, observer: impl Fn(&[u8], Direction) + Send + Sync + 'static) {
+        let is_first = self.shared.observer.set(Box::new(observer)).is_ok();
+        assert!(is_first, "a proxy has one observer");
     }
 
     /// Delays each byte by this much in each direction, from now on.
@@ -116,6 +142,14 @@ impl Proxy {
     /// Connections accepted so far.
     pub fn connections(&self) -> u64 {
         self.shared.connections.load(Ordering::Relaxed)
+    }
+}
+
+impl std::fmt::Debug for Proxy {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Proxy")
+            .field("port", &self.port)
+            .finish_non_exhaustive()
     }
 }
 
@@ -167,11 +201,14 @@ fn begin(near: TcpStream, to: SocketAddr, shared: &Arc<Shared>) -> std::io::Resu
             .and(far.shutdown(Shutdown::Both));
     }
     shared.connections.fetch_add(1, Ordering::Relaxed);
-    let directions = [(near.try_clone()?, far.try_clone()?), (far, near)];
-    for (from, into) in directions {
+    let directions = [
+        (near.try_clone()?, far.try_clone()?, Direction::Request),
+        (far, near, Direction::Reply),
+    ];
+    for (from, into, direction) in directions {
         let shared = Arc::clone(shared);
         std::thread::spawn(move || {
-            pass(&from, &into, &shared);
+            pass(&from, &into, direction, &shared);
             from.shutdown(Shutdown::Both).ok();
             into.shutdown(Shutdown::Both).ok();
         });
@@ -180,7 +217,7 @@ fn begin(near: TcpStream, to: SocketAddr, shared: &Arc<Shared>) -> std::io::Resu
 }
 
 /// Forwards one direction of a connection until either side closes it.
-fn pass(mut from: &TcpStream, mut into: &TcpStream, shared: &Shared) {
+fn pass(mut from: &TcpStream, mut into: &TcpStream, direction: Direction, shared: &Shared) {
     let mut waiting: VecDeque<(Instant, Vec<u8>)> = VecDeque::new();
     let mut chunk = vec![0; CHUNK_BYTES];
     let mut free_at = Instant::now();
@@ -191,6 +228,9 @@ fn pass(mut from: &TcpStream, mut into: &TcpStream, shared: &Shared) {
             match from.read(&mut chunk) {
                 Ok(0) => is_ended = true,
                 Ok(count) => {
+                    if let Some(observer) = shared.observer.get() {
+                        observer(&chunk[..count], direction);
+                    }
                     received += count as u64;
                     is_ended = (1..received).contains(&shared.bytes_max.load(Ordering::Relaxed));
                     let delay = Duration::from_micros(shared.delay_us.load(Ordering::Relaxed));

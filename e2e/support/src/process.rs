@@ -7,9 +7,13 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
-use tandem_support::client::wait_for;
+
+use crate::client::wait_for;
+
+/// Longest wait for a process, which may have to recover its data.
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Processes, mounts and directories to clean up on an early exit.
 struct Live {
@@ -87,7 +91,8 @@ fn clean_up() -> MutexGuard<'static, Live> {
 #[derive(Debug)]
 pub struct ServerProcess {
     child: Child,
-    log: PathBuf,
+    /// The file that has its output, if any.
+    log: Option<PathBuf>,
 }
 
 impl ServerProcess {
@@ -101,18 +106,60 @@ impl ServerProcess {
         let errors = output
             .try_clone()
             .context("failed to share the output file")?;
+        let mut process = Self::start(command.stdout(output).stderr(errors))?;
+        process.log = Some(log.to_owned());
+        Ok(process)
+    }
+
+    /// Starts `command` with the output that the caller has chosen.
+    pub fn start(command: &mut Command) -> Result<Self> {
         let mut live = live();
         let child = command
             .stdin(Stdio::null())
-            .stdout(output)
-            .stderr(errors)
             .spawn()
             .with_context(|| format!("failed to start `{}`", command.get_program().display()))?;
         live.processes.push(Pid::from_child(&child));
-        Ok(Self {
-            child,
-            log: log.to_owned(),
+        Ok(Self { child, log: None })
+    }
+
+    /// Calls `poll` until it returns a value, as [`wait_for`] does. Fails at once if the process exits.
+    pub fn wait_for<T>(
+        &mut self,
+        what: &str,
+        mut poll: impl FnMut() -> Result<Option<T>>,
+    ) -> Result<T> {
+        let found = wait_for(what, TIMEOUT, || match self.ended() {
+            Some(status) => Ok(Some(Err(status))),
+            None => Ok(poll()?.map(Ok)),
+        })?;
+        found.map_err(|status| {
+            anyhow!(
+                "the process ended with {status} before {what}: {}",
+                self.last_output()
+            )
         })
+    }
+
+    /// Waits until its output contains this text.
+    pub fn wait_for_output(&mut self, text: &str) -> Result<()> {
+        let log = self.log.clone().context("its output is not kept")?;
+        self.wait_for(&format!("the output `{text}`"), || {
+            let output = std::fs::read(&log)?;
+            Ok(String::from_utf8_lossy(&output)
+                .contains(text)
+                .then_some(()))
+        })
+    }
+
+    /// Sends a signal that it handles, and waits for it to exit.
+    pub fn stop_by(&mut self, signal: Signal) -> Result<ExitStatus> {
+        self.signal(signal)?;
+        self.wait_for_exit()
+    }
+
+    /// Like [`Self::wait`], with a timeout.
+    pub fn wait_for_exit(&mut self) -> Result<ExitStatus> {
+        wait_for("the end of a process", TIMEOUT, || Ok(self.ended()))
     }
 
     /// Attaches strace with `options` to all threads of the process `pid`.
@@ -120,16 +167,9 @@ impl ServerProcess {
         let mut command = Command::new("strace");
         command.args(["-f", "-p", &pid.to_string()]).args(options);
         let mut tracer = Self::spawn(&mut command, log).context("this test needs strace")?;
-        let is_attached = wait_for("strace attaching", Duration::from_mins(1), || {
-            let has_ended = tracer.ended().is_some();
-            let is_attached = std::fs::read_to_string(log)?.contains("attached");
-            Ok((is_attached || has_ended).then_some(is_attached))
-        })?;
-        ensure!(
-            is_attached,
-            "strace failed to attach; run as root or set kernel.yama.ptrace_scope to 0: {}",
-            tracer.last_output()
-        );
+        tracer
+            .wait_for_output("attached")
+            .context("strace failed to attach; run as root or set kernel.yama.ptrace_scope to 0")?;
         Ok(tracer)
     }
 
@@ -170,7 +210,8 @@ impl ServerProcess {
 
     /// Returns the last lines of the process's output.
     pub fn last_output(&self) -> String {
-        let text = std::fs::read(&self.log).unwrap_or_default();
+        let text = self.log.as_ref().and_then(|log| std::fs::read(log).ok());
+        let text = text.unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
         let lines: Vec<&str> = text.lines().collect();
         lines[lines.len().saturating_sub(10)..].join("\n")
@@ -297,6 +338,20 @@ mod tests {
         assert!(!Path::new(&format!("/proc/{pid}")).exists());
         drop(directory);
         assert!(!path.exists());
+    }
+
+    #[test]
+    fn a_wait_ends_with_the_process() {
+        let directory = ScratchDirectory::new(None).unwrap();
+        let mut command = Command::new("sh");
+        command.args(["-c", "echo no port"]);
+        let mut process =
+            ServerProcess::spawn(&mut command, &directory.path().join("output")).unwrap();
+        let error = process.wait_for_output("ready").unwrap_err();
+        assert_eq!(
+            error.to_string(),
+            "the process ended with exit status: 0 before the output `ready`: no port"
+        );
     }
 
     #[test]

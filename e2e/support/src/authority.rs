@@ -1,4 +1,4 @@
-//! A certificate authority for a story.
+//! A certificate authority for tests.
 
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
@@ -9,6 +9,15 @@ use serde_json::{Value, json};
 
 /// The name in the certificate of a Secret.
 pub const HOST: &str = "tandem.test";
+
+/// A certificate and its key, in PEM.
+#[derive(Debug)]
+pub struct Issued {
+    /// The certificate.
+    pub certificate: String,
+    /// Its private key.
+    pub key: String,
+}
 
 /// An authority that signs certificates of servers.
 #[derive(Debug)]
@@ -34,43 +43,50 @@ impl Authority {
 
     /// Returns a Secret with a new certificate, as cert-manager lays it out.
     pub fn secret(&self, name: &str) -> Result<Value> {
-        self.secret_for(name, HOST)
+        Ok(self.secret_with(name, &self.issue(HOST)?))
     }
 
     /// Returns a Secret with a certificate that expires after `life`.
     pub fn secret_valid_for(&self, name: &str, life: Duration) -> Result<Value> {
         let mut parameters = CertificateParams::new(vec![HOST.to_owned()])?;
         parameters.not_after = date_time_ymd(1970, 1, 1) + UNIX_EPOCH.elapsed()? + life;
-        self.sign(name, &parameters)
+        Ok(self.secret_with(name, &self.sign(&parameters)?))
     }
 
     /// Writes the files of a Secret, with a certificate for a host, into a new directory.
     pub fn write(&self, directory: &Path, host: &str) -> Result<()> {
-        let secret = self.secret_for("", host)?;
+        let issued = self.issue(host)?;
         std::fs::create_dir_all(directory)?;
-        for (name, text) in secret["stringData"].as_object().into_iter().flatten() {
-            std::fs::write(directory.join(name), text.as_str().unwrap_or_default())?;
-        }
+        std::fs::write(directory.join("tls.crt"), issued.certificate)?;
+        std::fs::write(directory.join("tls.key"), issued.key)?;
+        std::fs::write(directory.join("ca.crt"), self.certificate.pem())?;
         Ok(())
     }
 
-    fn secret_for(&self, name: &str, host: &str) -> Result<Value> {
-        self.sign(name, &CertificateParams::new(vec![host.to_owned()])?)
+    /// Signs a new certificate for a host.
+    pub fn issue(&self, host: &str) -> Result<Issued> {
+        self.sign(&CertificateParams::new(vec![host.to_owned()])?)
     }
 
-    fn sign(&self, name: &str, parameters: &CertificateParams) -> Result<Value> {
+    fn sign(&self, parameters: &CertificateParams) -> Result<Issued> {
         let key = KeyPair::generate()?;
-        let signed = parameters.signed_by(&key, &self.issuer)?;
-        Ok(json!({
+        Ok(Issued {
+            certificate: parameters.signed_by(&key, &self.issuer)?.pem(),
+            key: key.serialize_pem(),
+        })
+    }
+
+    fn secret_with(&self, name: &str, issued: &Issued) -> Value {
+        json!({
             "apiVersion": "v1",
             "kind": "Secret",
             "type": "kubernetes.io/tls",
             "metadata": {"name": name},
             "stringData": {
-                "tls.crt": signed.pem(),
-                "tls.key": key.serialize_pem(),
+                "tls.crt": issued.certificate,
+                "tls.key": issued.key,
                 "ca.crt": self.certificate.pem(),
             },
-        }))
+        })
     }
 }
