@@ -20,7 +20,7 @@ fn truncated_and_altered_seeds_reveal_no_fault() {
     for target in TARGETS {
         let mut rejected = 0;
         for seed in (target.seeds)() {
-            for at in (0..seed.len()).step_by(seed.len() / 32 + 1) {
+            for at in (0..seed.len()).step_by(seed.len() / tandem_support::tier::size(8, 32) + 1) {
                 let mut altered = seed.clone();
                 altered[at] ^= 1 << (at % 8);
                 for input in [&seed[..at], &altered] {

@@ -78,6 +78,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("tandem-node-tests", &[]),
+    ("tandem-plan-tests", &[]),
     ("tandem-model", &["tandem-merge"]),
     ("tandem-sim", &["tandem-store", "tandem-link"]),
     ("tandem-api", &[]),

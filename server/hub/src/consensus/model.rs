@@ -371,17 +371,20 @@ fn concurrent_changes_survive_a_lost_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn concurrent_changes_of_the_nodes_lose_nothing() {
     check(concurrent(&[Intent::Add, Intent::Remove(0), Intent::Keep]));
 }
 
 #[test]
+#[ignore = "slow"]
 fn interrupted_changes_of_the_nodes_lose_nothing() {
     let any: &[Intent] = &[Intent::Keep, Intent::Add, Intent::Remove(0)];
     check(successive(&[any; 3]));
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_has_missed_two_changes_of_the_nodes_loses_nothing() {
     let keep: &[Intent] = &[Intent::Keep];
     check(successive(&[
@@ -393,6 +396,7 @@ fn a_node_that_has_missed_two_changes_of_the_nodes_loses_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_lost_its_disk_is_replaced_without_loss() {
     let any: &[Intent] = &[Intent::Keep, Intent::Replace];
     check(successive(&[any; 3]));

@@ -179,11 +179,12 @@ async fn run(seed: u64) -> usize {
 #[tokio::test]
 async fn no_acknowledged_change_is_lost() {
     let mut acknowledged = 0;
-    for seed in 1..=1_000 {
+    let seeds = tandem_support::tier::seeds(1_000);
+    for seed in 1..=seeds {
         acknowledged += run(seed).await;
     }
     assert!(
-        acknowledged > 1_000,
+        acknowledged > seeds.try_into().unwrap(),
         "only {acknowledged} changes were made"
     );
 }

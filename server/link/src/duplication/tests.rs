@@ -354,9 +354,10 @@ fn switchovers(seed: u64, is_careless: bool) -> Result<usize, &'static str> {
 fn at_most_one_cluster_accepts_writes_and_eventually_one_does() {
     let run =
         |seed| switchovers(seed, false).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
-    let completed: usize = (0..400).map(run).sum();
+    let seeds = tandem_support::tier::seeds(400);
+    let completed: usize = (0..seeds).map(run).sum();
     assert!(
-        completed > 50,
+        completed as u64 > seeds / 8,
         "only {completed} switchovers were completed"
     );
 }

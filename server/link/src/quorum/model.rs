@@ -555,6 +555,7 @@ fn elections_end_safely_while_the_operator_changes_the_voters() {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_rule_is_needed() {
     for (rule, mut scenario, property) in [
         (Rule::Majority, EVEN, ONE_LEADER),

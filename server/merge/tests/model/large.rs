@@ -119,7 +119,7 @@ fn check_objects(site: &Site, now: u64) {
 #[test]
 fn large_collections_end_the_same_at_every_site() {
     let mut largest = 0;
-    for seed in 0..60 {
+    for seed in 0..tandem_support::tier::seeds(60) {
         let mut random = Random::new(seed);
         let mut sites = [1, 2, 3].map(|id| Site::new(id, &[1, 2, 3]));
         let mut now = 10;

@@ -55,7 +55,7 @@ fn encoded(object: &Object) -> Vec<u8> {
 
 #[test]
 fn packed_and_general_forms_agree_under_random_effects() {
-    for seed in 0..3000 {
+    for seed in 0..tandem_support::tier::seeds(3000) {
         let mut random = Random::new(seed);
         let mut table = Table::new();
         let mut packed = Object::new(b"key");

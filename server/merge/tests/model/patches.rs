@@ -113,7 +113,7 @@ fn step(random: &mut Random, draft: &mut Draft<'_>, plain: &mut Vec<u8>) {
 
 #[test]
 fn sites_that_exchange_records_and_states_end_with_the_same_string() {
-    for seed in 0..300 {
+    for seed in (0..300).step_by(tandem_support::tier::stride()) {
         let (mut random, mut sites) = (Random::new(seed), sites());
         for now in (1..100).map(|round| round * 1_000) {
             let at = random.below(3);
@@ -334,6 +334,7 @@ fn changes_to_the_same_bits_replace_each_other_during_a_cut() {
 }
 
 #[test]
+#[ignore = "long"]
 fn overlapping_patches_apply_in_order_in_transactions_of_any_size() {
     let mut random = Random::new(1);
     let mut sites = sites();

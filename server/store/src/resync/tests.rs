@@ -21,8 +21,10 @@ use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Kind, NEVER, Number};
 use world::{Link, Resync, Site, checkpoint, digest, open, vector};
 
-/// Seeds of each random test.
-const SEEDS: u64 = 12;
+/// Returns the seeds of a test. Even and odd ones take different paths.
+fn seeds() -> std::ops::RangeInclusive<u64> {
+    1..=tandem_support::tier::size(2, 12)
+}
 
 /// Applies both logs to a third database.
 fn oracle(sites: [&Site; 2]) -> Site {
@@ -63,7 +65,7 @@ fn a_refill_while_both_write_equals_merging_the_logs() {
 }
 
 fn assert_equals_merging_the_logs(mode: Mode) {
-    for seed in 1..=SEEDS {
+    for seed in seeds() {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
         // The link in the other direction keeps streaming.
@@ -149,7 +151,7 @@ fn assert_survives_restart(site: Site, seed: u64) {
 
 #[test]
 fn replacing_discards_the_old_state_for_that_of_the_source() {
-    for seed in 1..=SEEDS {
+    for seed in seeds() {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
         b.database.end_origin();
@@ -189,7 +191,7 @@ fn replacing_discards_the_old_state_for_that_of_the_source() {
 
 #[test]
 fn a_resync_that_is_dropped_before_the_switch_changes_nothing() {
-    for seed in 1..=SEEDS {
+    for seed in seeds() {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
         let mut to_c = Link::new(&b.database, Lsn::ZERO);
@@ -225,7 +227,7 @@ fn a_resync_that_is_dropped_before_the_switch_changes_nothing() {
 
 #[test]
 fn a_crash_at_the_manifest_leaves_the_old_state_or_the_new_one() {
-    for seed in 1..=SEEDS {
+    for seed in seeds() {
         let (mut a, mut b) = diverged(seed);
         let mode = if seed % 2 == 0 {
             Mode::Merge

@@ -1,20 +1,21 @@
-//! Runs many seeds of random faults, and replays a single one.
+//! Runs many seeds of random faults. `TANDEM_PLAN_SEED=N` replays a single one.
 
 use std::panic::catch_unwind;
 
 use tandem_plan::fleet::Fleet;
+use tandem_support::tier::{number, size};
 
 use super::chaos::run;
 use super::topology::{pair, quorums, star};
 
-/// Number of seeds in the full tier. `TANDEM_PLAN_SEEDS` overrides it.
-const SEEDS: u64 = 300;
-
-fn run_all(make: fn(serde_json::Value) -> Fleet, full_seeds: u64) {
-    let seeds = std::env::var("TANDEM_PLAN_SEEDS")
-        .ok()
-        .and_then(|count| count.parse().ok())
-        .unwrap_or_else(|| tandem_support::tier::seeds(full_seeds));
+/// Runs this many seeds, unless `TANDEM_PLAN_SEEDS` asks for another number.
+fn run_all(make: fn(serde_json::Value) -> Fleet, count: u64) {
+    if let Some(seed) = number("TANDEM_PLAN_SEED").unwrap() {
+        let error = run(seed, make).err();
+        assert!(error.is_none(), "{}", error.unwrap_or_default());
+        return;
+    }
+    let seeds = number("TANDEM_PLAN_SEEDS").unwrap().unwrap_or(count);
     let failures: Vec<String> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..4)
             .map(|worker| {
@@ -47,30 +48,16 @@ fn run_all(make: fn(serde_json::Value) -> Fleet, full_seeds: u64) {
 
 #[test]
 fn a_pair_recovers_from_random_faults_with_one_primary_per_epoch() {
-    run_all(pair, SEEDS);
+    run_all(pair, size(8, 300));
 }
 
 /// Three groups, one of which only relays, show that the planner does not assume a pair.
 #[test]
 fn a_hub_recovers_from_random_faults_with_one_primary_per_epoch() {
-    run_all(star, SEEDS);
+    run_all(star, size(4, 300));
 }
 
 #[test]
 fn quorums_that_elect_recover_from_random_faults_with_one_primary_per_epoch() {
-    run_all(quorums, SEEDS / 8);
-}
-
-/// Replays one seed: `TANDEM_PLAN_SEED=7 cargo test --workspace --test planner replay`.
-#[test]
-fn replay() {
-    let seed = std::env::var("TANDEM_PLAN_SEED")
-        .ok()
-        .and_then(|seed| seed.parse().ok())
-        .unwrap_or(0);
-    for make in [pair, star, quorums] {
-        if let Err(error) = run(seed, make) {
-            panic!("{error}");
-        }
-    }
+    run_all(quorums, size(2, 40));
 }

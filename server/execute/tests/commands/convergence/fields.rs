@@ -341,7 +341,7 @@ fn check_listings(world: &mut World, at: usize, names: &[String]) {
 #[test]
 fn commands_agree_while_many_fields_wait() {
     let names: Vec<String> = (0..120).map(|number| format!("f{number}")).collect();
-    for seed in 0..10 {
+    for seed in (0..10).step_by(tandem_support::tier::stride()) {
         let mut world = World::new(seed);
         // With long values, `HSCAN` uses its cursor.
         let value = "v".repeat(if seed < 5 { 1 } else { 70 });

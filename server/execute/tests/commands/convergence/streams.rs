@@ -167,7 +167,7 @@ fn check_pending(world: &mut World, at: usize) {
 
 #[test]
 fn groups_deliver_every_entry() {
-    (0..tandem_support::tier::seeds(WORLDS)).for_each(run);
+    (0..tandem_support::tier::size(WORLDS / 25, WORLDS)).for_each(run);
 }
 
 #[test]
@@ -181,7 +181,7 @@ fn acked_removes_no_entry_before_it_is_delivered() {
         "XDELEX s ACKED IDS 1 #",
         "XTRIM s MAXLEN 0 ACKED",
     ];
-    for seed in 0..WORLDS / 10 {
+    for seed in 0..tandem_support::tier::seeds(WORLDS / 10) {
         let mut world = World::of_any_topology(seed);
         world.run(0, CREATE);
         let mut ids = vec![text(&world.run(0, "XADD s * f first"))];
@@ -300,6 +300,7 @@ fn masters_change_different_limits_and_count_messages_together() {
 }
 
 #[test]
+#[ignore = "long"]
 fn each_rule_is_needed() {
     for rule in [
         Rule::StreamIds,

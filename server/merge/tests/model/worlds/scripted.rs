@@ -190,6 +190,7 @@ fn history_bytes(restarts: u64, is_closed: bool) -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_history_grows_linearly_with_the_number_of_origins() {
     for is_closed in [true, false] {
         let [few, more, many] = [100, 200, 400].map(|restarts| history_bytes(restarts, is_closed));

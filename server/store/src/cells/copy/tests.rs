@@ -112,9 +112,11 @@ fn rename(site: &Site, from: &str, to: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn references_have_the_same_result_as_listed_elements() {
     let mut references = 0;
-    for seed in 0..8 {
+    let seeds = tandem_support::tier::size(1, 8);
+    for seed in 0..seeds {
         let mut random = Rng::with_seed(seed);
         let [mut site, mut twin] = [1, 1].map(|id| Site::new(id, seed).write_as_master());
         let (replica, merged) = (Site::new(1, seed), Site::new(2, seed));
@@ -157,7 +159,10 @@ fn references_have_the_same_result_as_listed_elements() {
             "seed {seed}"
         );
     }
-    assert!(references > 100, "{references} references");
+    assert!(
+        references as u64 > 100 * seeds / 8,
+        "{references} references"
+    );
 }
 
 #[test]

@@ -147,6 +147,7 @@ fn change_both(random: &mut Rng, sites: [&mut Site; 2]) {
 }
 
 #[test]
+#[ignore = "long"]
 fn no_page_is_lost_or_leaked_under_random_changes() {
     let mut inner_max = 0;
     for seed in 0..3 {

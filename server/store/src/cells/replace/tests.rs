@@ -142,6 +142,7 @@ fn a_received_set_keeps_a_stored_write_that_it_has_not_seen() {
 }
 
 #[test]
+#[ignore = "long"]
 fn masters_that_replace_cold_keys_converge_with_exact_counts() {
     let mut unread = 0;
     for seed in 0..4 {

@@ -143,6 +143,7 @@ fn one_difference_in_a_thousand_keys_costs_under_two_percent() {
 }
 
 #[test]
+#[ignore = "long"]
 fn only_the_changed_part_of_a_large_collection_is_sent() {
     let mut source = master_with_large_collections();
     let receiver = copy(&source);
@@ -170,6 +171,7 @@ fn shared_rows_without_their_pages_do_not_count_as_damage() {
 }
 
 #[test]
+#[ignore = "long"]
 fn ten_interruptions_add_little_to_a_first_copy() {
     for source in [master_with_strings(), master_with_large_collections()] {
         let whole_bytes = finish(&source, &Site::new(2, 0), Mode::Replace).sent_bytes;

@@ -32,7 +32,7 @@ fn finish(mut resync: Resync, to: &Site) {
 
 #[test]
 fn a_merge_that_is_cut_often_equals_merging_the_logs() {
-    for seed in 1..=4 {
+    for seed in 1..=tandem_support::tier::size(1, 4) {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
         let mut resync = Resync::begin(&a, &b, Mode::Merge);
@@ -51,7 +51,7 @@ fn a_merge_that_is_cut_often_equals_merging_the_logs() {
 
 #[test]
 fn a_merge_continues_after_the_switch_of_the_opposite_one() {
-    for seed in 1..=6 {
+    for seed in 1..=tandem_support::tier::size(2, 6) {
         let (mut a, mut b) = diverged(seed);
         let mut resync = Resync::begin(&a, &b, Mode::Merge);
         for _ in 0..10 {

@@ -104,7 +104,7 @@ fn check_reported(
 fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
     let (journal, durable) = with_sync_point();
     let length = journal.disk.bytes(&segment(1)).unwrap().len() as u64;
-    let (mut reported, mut cut, stride) = (0, 0, tandem_support::tier::stride());
+    let (mut reported, mut cut, stride) = (0, 0, tandem_support::tier::size(23, 1));
     for at in (0..length).step_by(stride) {
         let disk = flip(&journal, 1, at);
         match read_back(&disk, Lsn::ZERO) {

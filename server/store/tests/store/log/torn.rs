@@ -4,13 +4,22 @@ use super::journal::{Journal, read_back, segment};
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_store::Lsn;
 
-/// Truncates the newest segment at every byte, and checks the recovered records.
-fn cut_everywhere(journal: &Journal, newest: u64, base: Lsn) {
+/// Truncates the newest segment, and checks the recovered records. Tries every byte near the end of a record or a
+/// block, and one in `stride` of the others.
+fn cut_everywhere(journal: &Journal, newest: u64, base: Lsn, stride: usize) {
+    const NEAR: usize = 40;
     let bytes = journal.disk.bytes(&segment(newest)).unwrap();
-    for length in 0..=bytes.len() {
+    let records_upto = |length: usize| journal.count_upto(base + length as u64);
+    let is_chosen = |&length: &usize| {
+        let is_near_record =
+            records_upto(length.saturating_sub(NEAR)) != records_upto(length + NEAR);
+        let is_near_block = (length + NEAR) % (32 << 10) < 2 * NEAR;
+        is_near_record || is_near_block || length.is_multiple_of(stride)
+    };
+    for length in (0..=bytes.len()).filter(is_chosen) {
         let disk = journal.disk.copy();
         disk.put(&segment(newest), bytes[..length].to_vec());
-        let whole = journal.count_upto(base + length as u64);
+        let whole = records_upto(length);
         let mut again = Journal::open(&disk, u64::MAX);
         assert_eq!(again.appended, journal.appended[..whole], "cut at {length}");
         assert_eq!(again.recovered.corruptions, [], "cut at {length}");
@@ -32,7 +41,7 @@ fn a_log_truncated_at_any_byte_keeps_the_earlier_records_and_accepts_appends() {
         journal.append(1, length);
     }
     journal.flush().unwrap();
-    cut_everywhere(&journal, 1, Lsn::ZERO);
+    cut_everywhere(&journal, 1, Lsn::ZERO, tandem_support::tier::size(61, 1));
 }
 
 #[test]
@@ -44,7 +53,7 @@ fn truncating_the_last_segment_leaves_the_previous_one_intact() {
     }
     let newest = journal.log.segments().pop().unwrap();
     assert!(newest.number > 1);
-    cut_everywhere(&journal, newest.number, newest.base);
+    cut_everywhere(&journal, newest.number, newest.base, 1);
 }
 
 #[test]
@@ -75,7 +84,7 @@ fn a_record_that_ends_in_or_near_the_padding_is_followed_by_the_next() {
 fn synced_records_survive_any_power_loss() {
     let mut random = fastrand::Rng::with_seed(7);
     let mut below = move |count: usize| random.usize(..count);
-    for round in 0..tandem_support::tier::seeds(1_500) as usize {
+    for round in 0..tandem_support::tier::size(90, 1_500) {
         let disk = SimDisk::default();
         let segment_bytes = [600, 5_000, 1 << 20][round % 3];
         let mut safe = 0;

@@ -64,7 +64,7 @@ fn a_group_gets_each_entry_once_after_a_first_merge() {
 
 #[test]
 fn a_group_that_reads_during_a_first_merge_skips_nothing() {
-    for seed in 0..2000 {
+    for seed in 0..tandem_support::tier::seeds(2000) {
         let mut world = World::of(Topology::FirstMerge, seed);
         if seed % 2 == 1 {
             // Servers need no id while they are alone.

@@ -175,7 +175,7 @@ impl World {
 
 #[test]
 fn a_stored_tree_matches_a_map() {
-    for seed in 0..6 {
+    for seed in 0..tandem_support::tier::seeds(6) {
         let mut random = Rng::with_seed(seed);
         let mut world = World::flat();
         for step in 1..=150 {
