@@ -482,16 +482,17 @@ fn progressing(input: &StatusInput<'_>) -> Condition {
     } else if !input.rollout.outdated.is_empty() {
         let message = format!("{} must still be replaced", names(&input.rollout.outdated));
         condition(input, "Progressing", yes, "Replacing", message)
-    } else if let Some(successor) = moves::under_way(input.groups) {
-        let replica = &successor.predecessor;
-        let message = format!("{replica} is moving: {}", successor.progress());
-        condition(input, "Progressing", yes, "Moving", message)
     } else if !starting.is_empty() {
         let message = format!("waiting for {} to start", names(&starting));
         condition(input, "Progressing", yes, "Starting", message)
     } else if !surplus.is_empty() {
         let message = format!("{} must still be removed", names(&surplus));
         condition(input, "Progressing", yes, "ScalingDown", message)
+    } else if let Some(successor) = moves::under_way(input.groups) {
+        // Last, because a move is not a change of the specification, and must not hide one.
+        let replica = &successor.predecessor;
+        let message = format!("{replica} is moving: {}", successor.progress());
+        condition(input, "Progressing", yes, "Moving", message)
     } else {
         condition(input, "Progressing", ConditionStatus::False, "UpToDate", "")
     }

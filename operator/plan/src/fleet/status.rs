@@ -73,15 +73,6 @@ pub(super) fn build(
         .groups
         .iter()
         .flat_map(|state| &state.decision.followers);
-    let mut masters = input
-        .groups
-        .iter()
-        .filter(|state| state.spec.takes_clients());
-    let is_quorum = masters.all(|state| {
-        state
-            .claim
-            .map_or(state.spec.is_quorum, |it| it.electorate.is_some())
-    });
     let groups = groups(input);
     FleetStatus {
         observed_generation: input.fleet.generation,
@@ -102,11 +93,7 @@ pub(super) fn build(
             .max()
             .unwrap_or(0),
         replicas: followers.count() as u32,
-        sync_mode: Some(if is_quorum {
-            SyncMode::Quorum
-        } else {
-            SyncMode::Async
-        }),
+        sync_mode: Some(sync_mode(input)),
         active_members: active_members(input, &groups),
         groups,
         members,
@@ -116,6 +103,24 @@ pub(super) fn build(
         waits_for: waits_for.iter().map(Waiting::to_string).collect(),
         last_failover: None,
         last_failure: None,
+    }
+}
+
+/// Returns `Quorum` if all groups that take clients are in that mode.
+fn sync_mode(input: &StatusInput<'_>) -> SyncMode {
+    let mut masters = input
+        .groups
+        .iter()
+        .filter(|state| state.spec.takes_clients());
+    let is_quorum = masters.all(|state| {
+        state
+            .claim
+            .map_or(state.spec.is_quorum, |it| it.electorate.is_some())
+    });
+    if is_quorum {
+        SyncMode::Quorum
+    } else {
+        SyncMode::Async
     }
 }
 

@@ -412,20 +412,7 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
             mode,
             ..
         } => {
-            let message = match mode {
-                Resync::Mend => {
-                    format!(
-                        "{instance} missed writes that the log of {source} no longer contains: it merges all data \
-                         (`slaveof` in Pika)"
-                    )
-                }
-                Resync::Merge => format!(
-                    "{instance} merges all data of {source}, as requested (`slaveof` in Pika)"
-                ),
-                Resync::Replace => {
-                    format!("{instance} replaces its data with that of {source}, as requested")
-                }
-            };
+            let message = resync_message(instance, source, *mode);
             Some(Event::new(Reason::ResyncRequested, message))
         }
         Step::Configure { instance, settings } => {
@@ -447,5 +434,22 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
         | Step::Move { .. }
         | Step::Relocate { .. }
         | Step::Resize { .. } => lifecycle::event(step, observed),
+    }
+}
+
+fn resync_message(instance: &InstanceName, source: &InstanceName, mode: Resync) -> String {
+    match mode {
+        Resync::Mend => {
+            format!(
+                "{instance} missed writes that the log of {source} no longer contains: it merges all data \
+                 (`slaveof` in Pika)"
+            )
+        }
+        Resync::Merge => {
+            format!("{instance} merges all data of {source}, as requested (`slaveof` in Pika)")
+        }
+        Resync::Replace => {
+            format!("{instance} replaces its data with that of {source}, as requested")
+        }
     }
 }

@@ -94,6 +94,13 @@ fn a_replica_is_left_alone_while_its_successor_has_no_node_or_lacks_data() {
 }
 
 #[test]
+fn a_move_does_not_hide_an_instance_that_has_to_start() {
+    let copying = format!("{FILLED}, link: full_resync");
+    let plan = moving(&copying, |it| drop(it.instances.remove(&name("sm-a-2"))));
+    assert_eq!(reason(&plan, "Progressing"), "Starting");
+}
+
+#[test]
 fn the_old_volume_is_retired_only_after_the_successor_has_its_seat() {
     let plan = moving(FILLED, |_| ());
     assert_eq!(new_seat(&plan).as_deref(), Some("sm-a-101"));
