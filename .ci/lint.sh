@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# Lints the files in other languages than Rust for `.ci/run`, except those in `.ci/unlinted`. Tests are linted, but not
-# type-checked.
+# The steps `lint` and `doc` of `.ci/run`. They leave out the files in `.ci/unlinted`. Tests in other languages than Rust
+# are linted, but not type-checked.
 
 # Prints the files of the repository, including new ones, that match no pattern in `.ci/unlinted`.
 linted_files() {
@@ -79,4 +79,22 @@ lint_other_languages() {
         echo "$language: ${files[*]}"
         "lint_$language" "${files[@]}"
     done
+}
+
+# Cargo locks its directory, so these steps have their own, in which they hold up no other step.
+use_lint_directory() { export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/lint; }
+
+step_lint() {
+    use_lint_directory
+    cargo fmt --all --check
+    lint_other_languages
+    install_from_conda cargo-deny=0.19 -- bin/cargo-deny
+    cargo deny --frozen check bans licenses sources
+    cargo clippy --workspace --all-targets --features cluster --locked -- -D warnings
+}
+
+step_doc() {
+    use_lint_directory
+    # `--examples` enables the features of dev-dependencies, so that the dependencies checked by clippy are reused.
+    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --features cluster --locked --no-deps --keep-going --lib --bins --examples
 }

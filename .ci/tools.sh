@@ -82,6 +82,13 @@ install_from_conda() {
 
 install_helm() { install_from_conda kubernetes-helm=3.19 -- bin/helm; }
 
+# Puts Helm 4 before the other one on PATH, for the rest of the step.
+switch_to_helm_4() {
+    TOOLS=$TOOLS/helm-4 install_from_conda kubernetes-helm=4.2 -- bin/helm
+    PATH=$TOOLS/helm-4/bin:$PATH
+    echo "the same again with Helm $(helm version --short)"
+}
+
 # install_from_npm NAME PACKAGE@VERSION...: installs them in $TOOLS/NAME.
 install_from_npm() {
     retry npm install --silent --ignore-scripts --no-audit --no-fund --prefix "$TOOLS/$1" "${@:2}"

@@ -11,7 +11,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        steps: [lint doc, test, long ignored, clients cluster]
+        steps: [lint doc, test, long, clients cluster]
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     steps:

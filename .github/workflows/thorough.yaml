@@ -1,11 +1,11 @@
-name: Cluster
+name: Thorough
 on:
   schedule:
     - cron: "17 2 * * *"
   workflow_dispatch:
 permissions:
   contents: read
-concurrency: cluster-${{ github.ref }}
+concurrency: thorough-${{ github.ref }}
 jobs:
   check:
     strategy:
@@ -14,6 +14,9 @@ jobs:
         step: [stories]
         part: [1/4, 2/4, 3/4, 4/4]
         include:
+          - step: seeds
+          - step: slow
+          - step: libraries
           - step: upgrades
           - step: driver
     runs-on: ubuntu-24.04
