@@ -7,8 +7,10 @@ permissions:
 jobs:
   check:
     uses: ./.github/workflows/ci.yaml
+  thorough:
+    uses: ./.github/workflows/thorough.yaml
   release:
-    needs: check
+    needs: [check, thorough]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     permissions:

@@ -91,7 +91,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 use tandem_support::tier;
 
-/// Number of seeds of each kind of world that the full tier runs.
+/// Number of seeds of each kind of world that the thorough tier runs.
 const SEEDS_PER_KIND: u64 = 5;
 
 /// The first seed of a range, and a condition for the settings of its seeds.
