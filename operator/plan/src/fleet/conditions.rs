@@ -450,6 +450,8 @@ fn progressing(input: &StatusInput<'_>) -> Condition {
         names.join(", ")
     };
     let yes = ConditionStatus::True;
+    let moving = moves::under_way(input.groups);
+    let is_apart_from_move = |name: &&InstanceName| moving.is_none() || !name.is_successor();
     let surplus: Vec<InstanceName> = input
         .groups
         .iter()
@@ -458,6 +460,7 @@ fn progressing(input: &StatusInput<'_>) -> Condition {
             let members = group.participants.iter();
             members.filter(move |name| is_left || name.ordinal() > group.spec.replicas)
         })
+        .filter(is_apart_from_move)
         .cloned()
         .collect();
     let is_starting = |name: &&InstanceName| {
@@ -469,7 +472,10 @@ fn progressing(input: &StatusInput<'_>) -> Condition {
     let starting: Vec<InstanceName> = input
         .groups
         .iter()
-        .flat_map(|group| group.instances.iter().filter(is_starting).cloned())
+        .flat_map(|group| &group.instances)
+        .filter(is_starting)
+        .filter(is_apart_from_move)
+        .cloned()
         .collect();
     let held = input.rollout.waits_for.first();
     if let Some(held) = held {
@@ -488,7 +494,7 @@ fn progressing(input: &StatusInput<'_>) -> Condition {
     } else if !surplus.is_empty() {
         let message = format!("{} must still be removed", names(&surplus));
         condition(input, "Progressing", yes, "ScalingDown", message)
-    } else if let Some(successor) = moves::under_way(input.groups) {
+    } else if let Some(successor) = moving {
         // Last, because a move is not a change of the specification, and must not hide one.
         let replica = &successor.predecessor;
         let message = format!("{replica} is moving: {}", successor.progress());
