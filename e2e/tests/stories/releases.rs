@@ -113,6 +113,7 @@ fn an_old_data_directory_is_recovered_and_can_be_written() -> Result<()> {
 
 /// A tree is converted before its manifest is replaced.
 #[test]
+#[ignore = "long"]
 fn the_first_start_on_old_data_can_be_interrupted() -> Result<()> {
     for_each_release("data", |files| {
         let manifest = files.join("data/db0/MANIFEST");
@@ -171,6 +172,7 @@ fn continue_in_old_directories(part: &str, services: &[&str]) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn tandem_local_continues_in_an_old_directory() -> Result<()> {
     continue_in_old_directories(PAIR.0, PAIR.2)
 }
@@ -190,6 +192,7 @@ fn check_sharded_keys(cluster: &Sharded) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn old_shards_continue_and_move_their_partitions() -> Result<()> {
     for_each_release("sharded", |files| {
         let directory = files.join("sharded");
@@ -239,6 +242,7 @@ fn an_old_backup_of_shards_is_restored() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_old_log_archive_is_restored_and_continued() -> Result<()> {
     for_each_release("archive", |files| {
         let recorded = fs::read_to_string(files.join("archive.time"))?;

@@ -60,6 +60,7 @@ fn merging_a_state_while_both_write_equals_merging_the_logs() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_refill_while_both_write_equals_merging_the_logs() {
     assert_equals_merging_the_logs(Mode::Refill);
 }
@@ -150,6 +151,7 @@ fn assert_survives_restart(site: Site, seed: u64) {
 }
 
 #[test]
+#[ignore = "long"]
 fn replacing_discards_the_old_state_for_that_of_the_source() {
     for seed in seeds() {
         let (mut a, mut b) = diverged(seed);

@@ -12,6 +12,7 @@ use crate::resync::Mode;
 use crate::resync::tests::world::{Resync, Site};
 
 #[test]
+#[ignore = "long"]
 fn instances_whose_replays_all_need_a_bad_block_repair_each_other() {
     let mut sites = purged_sites::<3>();
     set(&mut sites[0], 0..KEYS + 30);

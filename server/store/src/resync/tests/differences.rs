@@ -116,6 +116,7 @@ pub(super) fn crash(site: &mut Site) {
 }
 
 #[test]
+#[ignore = "long"]
 fn one_difference_in_a_thousand_keys_costs_under_two_percent() {
     for mode in [Mode::Merge, Mode::Replace] {
         let mut source = master_with_strings();

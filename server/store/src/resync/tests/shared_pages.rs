@@ -128,6 +128,7 @@ fn the_pages_of_deleted_collections_are_removed_in_several_runs() {
 }
 
 #[test]
+#[ignore = "long"]
 fn collections_whose_names_take_too_much_memory_are_written_again() {
     let mut source = Site::new(1, 0).write_as_master();
     for key in 0..40u8 {

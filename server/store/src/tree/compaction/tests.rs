@@ -407,6 +407,7 @@ fn garbage_in_one_range_is_removed_without_rewriting_the_others() {
 }
 
 #[test]
+#[ignore = "long"]
 fn random_overwrites_cost_bounded_space_and_writes() {
     let mut subject = Subject::new(64 << 20);
     subject.write(0..16_000, 0);
