@@ -9,6 +9,7 @@
 //!                                                  none knows a successor ─▶ run
 //!                                                  one knows a successor ─▶ discard
 //!                                                  no result within the timeout ─▶ run: it may be the last master
+//!                                                    and then without a wait, for as long as the checks keep failing
 //! ```
 //!
 //! In a group that elects its primary, beacons [renew](Tenure::renew) the tenure too, so that it needs no operator.
@@ -73,6 +74,10 @@ pub struct Tenure {
     check: Option<(u64, Finding)>,
     /// Until then, TCP may still repeat the requests of a gap that a check has ended.
     repeats_until_ms: u64,
+    /// End of the latest check that had no result.
+    unanswered_ms: u64,
+    /// Until then, no write waits: one has waited in vain, and no check has had a result since.
+    isolated_until_ms: u64,
 }
 
 impl Default for Tenure {
@@ -84,6 +89,8 @@ impl Default for Tenure {
             vouched_ms: None,
             check: None,
             repeats_until_ms: 0,
+            unanswered_ms: 0,
+            isolated_until_ms: 0,
         }
     }
 }
@@ -153,6 +160,7 @@ impl Tenure {
             self.repeats_until_ms = asked_ms + self.timeout_ms;
         }
         self.check = Some((asked_ms, finding));
+        self.isolated_until_ms = 0;
         match finding {
             Finding::Confirmed => self.vouched_ms = self.vouched_ms.max(Some(asked_ms)),
             Finding::Replaced => (self.vouched_ms, self.contacts_ms) = (None, None),
@@ -165,6 +173,22 @@ impl Tenure {
             finding == Finding::Confirmed || !self.is_current(asked_ms),
             "a replaced instance must not be current"
         );
+    }
+
+    /// Notes that a check has ended without a result.
+    pub fn unanswered(&mut self, now_ms: u64) {
+        self.unanswered_ms = now_ms;
+        if now_ms < self.isolated_until_ms {
+            self.isolated_until_ms = now_ms + self.timeout_ms;
+        }
+    }
+
+    /// Notes that a write in doubt runs. If no check has cleared it, later ones do not wait while the checks keep failing.
+    pub fn has_run(&mut self, doubt: Doubt, now_ms: u64) {
+        let has_asked_in_vain = !self.is_checked(doubt) && self.unanswered_ms > doubt.since_ms;
+        if has_asked_in_vain && now_ms >= self.isolated_until_ms {
+            self.isolated_until_ms = now_ms + self.timeout_ms;
+        }
     }
 
     /// Notes a promotion, which invalidates earlier checks.
@@ -215,15 +239,19 @@ impl Tenure {
         if doubt.is_late && has_left {
             return WriteVerdict::Discard;
         }
-        // A check of the same millisecond may be much older, if the clock was frozen with the machine.
-        let is_checked = self.check.is_some_and(|(at_ms, _)| at_ms > doubt.since_ms);
-        if !is_checked && now_ms < doubt.since_ms + self.timeout_ms {
+        let is_isolated = now_ms < self.isolated_until_ms;
+        if !self.is_checked(doubt) && !is_isolated && now_ms < doubt.since_ms + self.timeout_ms {
             return WriteVerdict::Wait;
         }
         match self.check {
             Some((_, Finding::Replaced)) => WriteVerdict::Discard,
             Some((_, Finding::Confirmed)) | None => WriteVerdict::Run,
         }
+    }
+
+    fn is_checked(&self, doubt: Doubt) -> bool {
+        // A check of the same millisecond may be much older, if the clock was frozen with the machine.
+        self.check.is_some_and(|(at_ms, _)| at_ms > doubt.since_ms)
     }
 }
 
@@ -311,6 +339,23 @@ mod tests {
             ..LATE
         };
         assert_eq!(tenure.judge(timely, true, 5001), WriteVerdict::Run);
+    }
+
+    #[test]
+    fn a_cut_costs_one_wait_and_a_stall_during_it_another() {
+        let since = |since_ms| Doubt { since_ms, ..LATE };
+        let mut tenure = Tenure::default();
+        tenure.unanswered(4900);
+        assert_eq!(tenure.judge(LATE, false, 5000), WriteVerdict::Wait);
+        tenure.unanswered(5300);
+        tenure.has_run(LATE, 5600);
+        for at_ms in (6000..=9000).step_by(400) {
+            tenure.unanswered(at_ms);
+        }
+        assert_eq!(tenure.judge(since(9000), false, 9000), WriteVerdict::Run);
+        assert_eq!(tenure.judge(since(9000), true, 9000), WriteVerdict::Discard);
+        tenure.unanswered(9900);
+        assert_eq!(tenure.judge(since(9900), false, 9900), WriteVerdict::Wait);
     }
 
     #[test]

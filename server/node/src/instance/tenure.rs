@@ -87,9 +87,12 @@ impl SharedTenure {
 
     /// Judges a write in doubt, and asks for a check if it has to wait.
     pub(crate) fn judge(&self, doubt: Doubt, has_left: bool, now_ms: u64) -> WriteVerdict {
-        let verdict = self.tenure.lock().judge(doubt, has_left, now_ms);
-        if verdict == WriteVerdict::Wait {
-            self.check_wanted.notify_one();
+        let mut tenure = self.tenure.lock();
+        let verdict = tenure.judge(doubt, has_left, now_ms);
+        match verdict {
+            WriteVerdict::Wait => self.check_wanted.notify_one(),
+            WriteVerdict::Run => tenure.has_run(doubt, now_ms),
+            WriteVerdict::Discard => {}
         }
         verdict
     }

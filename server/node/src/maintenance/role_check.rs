@@ -128,5 +128,7 @@ async fn check(server: &Server, asked_ms: u64) {
     }
     if is_complete {
         conclude(Finding::Confirmed);
+    } else {
+        instance.tenure.with(|it| it.unanswered(uptime_ms()));
     }
 }
