@@ -27,6 +27,7 @@ mod partition;
 mod purge;
 mod remnant;
 mod remove_in_batches;
+mod renewed;
 mod renumber;
 mod rewind;
 mod scrub;

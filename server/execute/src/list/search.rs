@@ -101,7 +101,7 @@ pub(crate) fn linsert(
     if index == count {
         draft.push(key, Side::Right, element);
     } else if let Err(too_deep) = draft.insert(key, index, element) {
-        if !env.concurrency.allows_renumbering() || !draft.renumber(key) {
+        if !env.concurrency.allows_renumbering() || !draft.rewrite(key) {
             return Err(too_deep.into());
         }
         draft.insert(key, index, element)?;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use tandem_merge::Kind;
+use tandem_merge::{Kind, Stamp};
 use tandem_store::{Crew, Database, Store};
 
 /// The types that keys had before a record; `None` for a key that did not exist.
@@ -17,6 +17,11 @@ pub trait Host {
     /// Returns the threads for a large batch of records, unless those have to be applied one by one. With a crew,
     /// [`Self::previous_kinds`] is not asked, and [`Self::applied`] may be called after later records were applied.
     fn crew(&self) -> Option<&Crew> {
+        None
+    }
+
+    /// Returns the time if the instance writes, and so has to [keep the keys](Database::keep_renewed) that it has renewed.
+    fn time_as_writer(&self) -> Option<Stamp> {
         None
     }
 

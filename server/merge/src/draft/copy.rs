@@ -24,8 +24,9 @@ impl Draft<'_> {
         src != dst && self.transfer(src, dst, false)
     }
 
-    /// Rewrites a list with the shortest positions. Returns false, and changes nothing, if the list is too large.
-    pub fn renumber(&mut self, key: &[u8]) -> bool {
+    /// Writes a key again under the record's dot. A list gets the shortest positions. Returns false, and changes nothing,
+    /// if the key is too large.
+    pub fn rewrite(&mut self, key: &[u8]) -> bool {
         self.bytes + self.shown_bytes(key) < RECORD_BYTES_MAX / 2 && self.transfer(key, key, false)
     }
 

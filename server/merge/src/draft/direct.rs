@@ -71,6 +71,9 @@ impl Operand<'_> {
             }
         } else if left.take().is_some() {
             self.clear(out);
+            if hide > 0 {
+                ttl.mark_as_expired(key, hide, out);
+            }
         }
         if left.is_some_and(|object| object.has_other_than(kind)) {
             let watermarks = self.watermarks(Observed::OtherThan(kind));

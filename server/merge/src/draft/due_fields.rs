@@ -18,6 +18,8 @@ const SWEPT_BYTES_MAX: usize = 1 << 20;
 pub struct DueField {
     /// The time that the other masters must have passed.
     pub end: Stamp,
+    /// A time before which the value did not exist.
+    pub created: Stamp,
     /// The deadline that counts for the field, or [`NEVER`].
     winner: Stamp,
     /// The records that have set the expiries of the field.
@@ -34,6 +36,7 @@ impl DueField {
         let value = hash.cell(Kind::Hash, field, origins).as_plain();
         Self {
             value: value.map(|(dot, _)| dot),
+            created: value.map_or_else(|| hash.created_at(), |(_, stamp)| stamp),
             end: if winner < now { winner } else { scheduled },
             winner,
             by: expiries.iter().map(|one| one.dot).collect(),
@@ -61,6 +64,8 @@ impl DueField {
 pub enum Removal {
     /// It stays, because an extension may still arrive.
     Postponed,
+    /// It stays, and so do all that have expired since this time. Earlier ones may be removable.
+    Recent(Stamp),
     /// It is removed: every master that may know the value has observed the expiry, and passed it (rule 11).
     Confirmed,
     /// It is removed without that confirmation.
@@ -104,7 +109,8 @@ impl Draft<'_> {
             return swept;
         };
         let may_remove = |(scheduled, field): (Stamp, &[u8])| {
-            decide(&DueField::of(base, field, scheduled, now, origins)) != Removal::Postponed
+            let removal = decide(&DueField::of(base, field, scheduled, now, origins));
+            matches!(removal, Removal::Confirmed | Removal::Forced)
         };
         // The first check keeps a sweep cheap while a member is away.
         if base.due_fields(now).next().is_some_and(may_remove)
@@ -119,7 +125,9 @@ impl Draft<'_> {
             return swept;
         }
         let mut entries = base.schedule(0..base.due_count(now));
+        let mut taken_from_front = 0;
         for _ in 0..SWEPT_FIELDS_MAX {
+            taken_from_front += usize::from(swept.postponed.is_none());
             let entry = match swept.postponed {
                 None => entries.next(),
                 Some(_) => entries.next_back(),
@@ -129,12 +137,18 @@ impl Draft<'_> {
             };
             let due = DueField::of(base, field, scheduled, now, origins);
             let removal = decide(&due);
-            if removal == Removal::Postponed {
-                if swept.postponed.is_some() {
-                    break;
+            match removal {
+                Removal::Confirmed | Removal::Forced => {}
+                _ if swept.postponed.is_none() => {
+                    swept.postponed = Some(due);
+                    continue;
                 }
-                swept.postponed = Some(due);
-                continue;
+                Removal::Recent(since) if since <= scheduled => {
+                    let end = base.due_count(since).max(taken_from_front);
+                    entries = base.schedule(taken_from_front..end);
+                    continue;
+                }
+                Removal::Postponed | Removal::Recent(_) => break,
             }
             let mut pending = self.pending(key);
             pending.keep_expired_fields();

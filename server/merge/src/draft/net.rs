@@ -136,6 +136,9 @@ impl KeyEffects<'_, '_> {
                 key,
                 watermarks: Watermarks(self.watermarks),
             });
+            if pending.has_removed_expired {
+                self.ttl.mark_as_expired(key, pending.hide, self.out);
+            }
         }
         self.keep_ttl();
         for kind in kinds(pending.swept) {

@@ -441,7 +441,9 @@ impl<'o> Pending<'o> {
             }
         } else {
             // Creating a key removes all that was observed of it.
+            let has_expired = self.hide > 0 && !self.is_cleared;
             self.clear();
+            self.has_removed_expired = has_expired;
         }
         let others = self
             .base_of(kind)

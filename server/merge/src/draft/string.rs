@@ -131,7 +131,7 @@ impl Pending<'_> {
     fn patch_base(&mut self, patch: Patch<'_>, length: usize, patcher: Patcher<'_>) -> bool {
         let is_short = length < LONG_BYTES;
         if (is_short && !patcher.concurrency.is_possible())
-            || self.has_removed_expired
+            || (self.has_removed_expired && !self.is_cleared)
             || !self.cells[Kind::String as usize].is_empty()
         {
             return false;

@@ -35,6 +35,18 @@ impl ObservedTtl<'_> {
         }
     }
 
+    /// Says that the preceding clear is no `DEL`, but has only removed what had expired at `end`. It changes nothing, and
+    /// lets a master that has renewed the key keep it.
+    pub(super) fn mark_as_expired(self, key: &[u8], end: Stamp, out: &mut EffectWriter) {
+        if self.concurrency.is_possible() {
+            out.push(&Effect::Expire {
+                key,
+                end,
+                watermarks: Watermarks::default(),
+            });
+        }
+    }
+
     /// Writes the visible deadline again. This has to follow the removal of expired content, which takes the TTL cell.
     pub(super) fn restore(self, out: &mut EffectWriter) {
         if let Some(object) = self.object

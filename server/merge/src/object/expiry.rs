@@ -3,8 +3,9 @@
 use super::general::{General, TtlDot, TypeDot};
 use super::{Form, Object, packed};
 use crate::deadline::{Creation, Deadline};
+use crate::origin::Dot;
 use crate::rules::{Rule, off};
-use crate::stamp::{NEVER, Stamp};
+use crate::stamp::{NEVER, Stamp, ms_of};
 
 impl Object {
     /// Returns the deadline after which the key can be swept, which may be [`NEVER`], or 0 if there is none.
@@ -29,6 +30,18 @@ impl Object {
         } else {
             self.hidden_after(end, now)
         }
+    }
+
+    /// Returns the stamp of the earliest write that has created the key, or 0 if there is none.
+    pub fn created_at(&self) -> Stamp {
+        self.type_writes().map(|one| one.stamp).min().unwrap_or(0)
+    }
+
+    /// Iterates over the records that let the key live beyond the millisecond of `end`.
+    pub fn renewals(&self, end: Stamp) -> impl Iterator<Item = Dot> + '_ {
+        let writes = self.ttl_writes();
+        let later = writes.filter(move |one| ms_of(one.deadline) > ms_of(end));
+        later.map(|one| one.dot)
     }
 
     /// Returns the stamp up to which content has expired, given that the `first` deadline has passed.

@@ -51,6 +51,7 @@ impl Delivery<'_> {
             let records: Vec<_> = valid_records(packed).collect();
             batch = Batch::plan(database, crew, &records, &incoming.map);
         }
+        let time_as_writer = self.host.time_as_writer();
         let mut admitted = |dot: Dot| incoming.view.lock().raise_index(dot.origin, dot.sequence);
         let mut records = PackedRecords::new(packed);
         loop {
@@ -67,6 +68,9 @@ impl Delivery<'_> {
             let is_late = |group| incoming.reveals_late_writes(record, group);
             if self.async_group.is_some_and(is_late) {
                 return Err(ReceiveError::LateWrites);
+            }
+            if let Some(now) = time_as_writer {
+                database.keep_renewed(record, &incoming.map, now)?;
             }
             let previous = self.host.previous_kinds(database, record);
             let applied = database.apply(record, &incoming.map, &mut admitted)?;
