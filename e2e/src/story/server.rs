@@ -172,6 +172,11 @@ impl Server {
         for (key, value) in &self.options {
             command.arg(format!("--{key}")).arg(value);
         }
+        // Many stories restart a master while the other one is away. Earlier releases lack the key.
+        let has_timeout = self.options.iter().any(|(key, _)| key == "return-timeout");
+        if self.binary.is_none() && !has_timeout {
+            command.args(["--return-timeout", "1"]);
+        }
         let log = self.directory.path().join("output");
         self.process = Some(ServerProcess::spawn(&mut command, &log)?);
         Ok(())

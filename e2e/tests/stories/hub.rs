@@ -21,5 +21,5 @@ mod outside;
 mod recovery;
 mod removal;
 mod standalone;
-mod star;
+pub(crate) mod star;
 mod trouble;

@@ -15,6 +15,7 @@
 //! backup        backups and restores
 //! copy          copies from Redis and Kvrocks
 //! duplication   databases that are shared between clusters
+//! sites         a site is lost, and returns
 //! plugin        `kubectl tandem` without a cluster
 //! releases      files and messages of earlier releases
 //! ```
@@ -33,4 +34,5 @@ mod rebuild;
 mod releases;
 mod replica;
 mod sentinel;
+mod sites;
 mod stage;

@@ -54,6 +54,15 @@ pub enum OnLostPlace {
     Report,
 }
 
+/// Reaction of a master when a site that confirms nothing exceeds `max-site-lag`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OnAbsentSite {
+    /// Accepts writes, and ignores that site until it has caught up.
+    Continue,
+    /// Refuses writes.
+    Stop,
+}
+
 /// Least severe level that is logged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogLevel {

@@ -2,7 +2,8 @@
 
 use crate::address::{Address, BindAddress};
 use crate::choices::{
-    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnLostPlace, Supervised,
+    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnAbsentSite, OnLostPlace,
+    Supervised,
 };
 use crate::events::EventClasses;
 use crate::output::ClientsBound;
@@ -228,6 +229,12 @@ pub struct Config {
     pub peer_log_max_age: Option<Duration>,
     /// Reaction when another group has purged log that is needed here.
     pub on_lost_place: OnLostPlace,
+    /// How long an instance with data waits at its start for a site that it cannot reach; `None` for no limit.
+    pub return_timeout: Option<Duration>,
+    /// Age of a write that another site lacks, at which no more are accepted; `None` for no limit.
+    pub max_site_lag: Option<Duration>,
+    /// Reaction when that site confirms nothing.
+    pub on_absent_site: OnAbsentSite,
     /// Port that other clusters connect to; 0 for the client port + 3000.
     pub duplication_port: u16,
     /// Whether this instance may be connected with other clusters.
@@ -394,6 +401,9 @@ impl Default for Config {
             peer_log_limit: 0,
             peer_log_max_age: None,
             on_lost_place: OnLostPlace::Report,
+            return_timeout: Some(Duration::from_secs(30)),
+            max_site_lag: None,
+            on_absent_site: OnAbsentSite::Continue,
             duplication_port: 0,
             duplication_enabled: true,
             cluster_enabled: false,

@@ -43,7 +43,8 @@ mod value;
 
 pub use address::{Address, BindAddress};
 pub use choices::{
-    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnLostPlace, Supervised,
+    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnAbsentSite, OnLostPlace,
+    Supervised,
 };
 pub use config::Config;
 pub use error::{ConfigError, Origin, SetError};

@@ -96,6 +96,20 @@ pub(crate) fn seconds_or_never(text: &str, seconds_max: u64) -> Result<Option<Du
     Ok((!duration.is_zero()).then_some(duration))
 }
 
+/// Parses a number of seconds, or `forever`.
+pub(crate) fn seconds_or_forever(
+    text: &str,
+    seconds_max: u64,
+) -> Result<Option<Duration>, Expected> {
+    if text.eq_ignore_ascii_case("forever") {
+        return Ok(None);
+    }
+    let duration = seconds(text, 0..=seconds_max);
+    duration
+        .map(Some)
+        .map_err(|expected| format!("{expected}, or `forever`"))
+}
+
 /// Parses `yes` or `no`. The other spellings are those of Pika.
 pub(crate) fn flag(text: &str) -> Result<bool, Expected> {
     match text.to_ascii_lowercase().as_str() {

@@ -41,6 +41,7 @@
 //! session/        handshake, source and receiver of one link
 //! quorum/         promises, votes and the commit point of quorum mode
 //! message/        the wire format
+//! freshness/      how current an instance is, and when it may serve
 //! neighbours/     the addresses of the other instances
 //! reservations/   how much log each receiver still needs
 //! ```
@@ -49,6 +50,7 @@ pub mod backup;
 pub mod clock;
 pub mod duplication;
 pub mod election;
+pub mod freshness;
 pub mod message;
 pub mod neighbours;
 pub mod proof;

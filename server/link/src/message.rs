@@ -32,6 +32,7 @@ pub use packed::{PackedRecords, RecordsFrame};
 pub use repair::{RangeAnswer, RangeRequest};
 
 use crate::earlier::Version;
+use crate::freshness::Report;
 use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::{Origin, OriginIndex, SparseVector};
@@ -53,6 +54,14 @@ pub const AILING: u64 = 3;
 /// Marks a `Pong` of either side, whose `clock_ms` says for how long an instance of release 0.1.0 has to be expected in
 /// the data set. Earlier releases ignore it.
 pub const UPGRADING: u64 = 4;
+
+/// Marks a `Pong` of the receiver that asks for a [`Message::Freshness`]. Its `clock_ms` is the receiver's uptime.
+/// Earlier releases ignore it.
+pub const FRESHNESS_WANTED: u64 = 5;
+
+/// Marks a `Pong` of either side, whose `clock_ms` is its [`Standing`](crate::freshness::Standing). Earlier releases
+/// ignore it.
+pub const STANDING: u64 = 6;
 
 /// The format that this release offers in a greeting. See [`Version`].
 pub const FORMAT: u32 = Version::CURRENT.format();
@@ -147,7 +156,7 @@ pub enum Message<'a> {
     Pong {
         /// Unix milliseconds by the sender's clock.
         clock_ms: u64,
-        /// Time in the `Ping`, [`RECEIVING`], [`SYNC_WANTED`], [`CONFLICTS_WANTED`] or [`AILING`].
+        /// Time in the `Ping`, or a mark such as [`RECEIVING`].
         asked_ms: u64,
     },
     /// Asks a receiver that [can resume](crate::Version::RESUMPTION) whether it has begun this full resync on an earlier
@@ -261,6 +270,8 @@ pub enum Message<'a> {
         /// Encoded by the store.
         packed: &'a [u8],
     },
+    /// Answer to [`FRESHNESS_WANTED`]. It follows all records that the source had when the question arrived.
+    Freshness(Box<Report>),
     /// Request of a [leader](crate::quorum) for a vote.
     Beacon {
         /// Time by the leader's monotonic clock.

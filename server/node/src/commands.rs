@@ -316,7 +316,9 @@ fn run_non_data(
         | Id::Client
         | Id::Quit
         | Id::Reset => Ok(connection::run(context, step, reply)),
-        Id::Wait | Id::WaitAof => Ok(wait::run(server, context.session, spec.id, args, reply)),
+        Id::Wait | Id::WaitAof | Id::WaitSites => {
+            Ok(wait::run(server, context.session, spec.id, args, reply))
+        }
         Id::Save | Id::BgSave | Id::BgRewriteAof | Id::LastSave => {
             Ok(saving::run(server, spec.id, args, reply))
         }

@@ -13,6 +13,8 @@ pub(crate) mod damage;
 mod deployment;
 mod directory;
 mod elections;
+pub(crate) mod freshness;
+mod group_lag;
 pub mod identity;
 pub(crate) mod import_state;
 pub mod log_progress;

@@ -2,6 +2,7 @@
 
 pub mod accept_health;
 pub(crate) mod arrivals;
+mod availability;
 pub mod clients;
 pub(crate) mod compact_requests;
 pub mod detached;
@@ -20,6 +21,8 @@ pub mod scripts;
 pub mod server;
 pub mod session;
 pub mod sharing;
+pub(crate) mod site_hold;
+pub(crate) mod sites;
 pub(crate) mod swap;
 mod tuning;
 pub mod turn;

@@ -7,6 +7,7 @@ pub mod audit;
 pub mod duplication;
 mod folded;
 pub mod quorum;
+pub mod sites;
 pub mod transfer;
 
 use std::collections::BTreeMap;
@@ -147,6 +148,9 @@ pub struct InstanceStatus {
     /// The journal of conflicts; absent in older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conflicts: Option<ConflictsStatus>,
+    /// How current its copy of the other groups' writes is; absent up to 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sites: Option<Box<sites::SitesStatus>>,
 }
 
 /// The counts of a journal of conflicts: `total = kept + dropped`.
@@ -182,6 +186,11 @@ pub struct ArchiveStatus {
 }
 
 impl InstanceStatus {
+    /// Returns what the instance waits for, if it answers clients with `LOADING` until it has caught up.
+    pub fn returning(&self) -> Option<&str> {
+        self.sites.as_ref()?.returning.as_deref()
+    }
+
     /// Returns the ballot that the instance would cast now, without the lease.
     pub fn ballot(&self) -> Ballot {
         let quorum = self.quorum.as_ref();

@@ -10,27 +10,27 @@ use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 use crate::stage::{EQUAL_TIMEOUT, TIMEOUT};
 
 /// Server id of the hub; members count from 1.
-pub(super) const HUB_ID: u32 = 100;
+pub(crate) const HUB_ID: u32 = 100;
 const CLUSTER_ID: &str = "0123456789012345678901234567890123456789";
 
 /// A hub and its members.
-pub(super) struct Star {
-    pub(super) hub: Server,
+pub(crate) struct Star {
+    pub(crate) hub: Server,
     /// Replicas of the hub.
-    pub(super) replicas: Vec<Server>,
-    pub(super) members: Vec<Server>,
+    pub(crate) replicas: Vec<Server>,
+    pub(crate) members: Vec<Server>,
     /// The proxies of each member: the first carries records from the hub, and the second records to the hub.
     lines: Vec<[Proxy; 2]>,
 }
 
 impl Star {
     /// Starts a hub and this many members, all with these options, and waits until they stream.
-    pub(super) fn start(members: u32, options: &[(&str, &str)]) -> Result<Self> {
+    pub(crate) fn start(members: u32, options: &[(&str, &str)]) -> Result<Self> {
         Self::around(Self::hub(options)?, members, options)
     }
 
     /// A hub that does not run yet.
-    pub(super) fn hub(options: &[(&str, &str)]) -> Result<Server> {
+    pub(crate) fn hub(options: &[(&str, &str)]) -> Result<Server> {
         let id = HUB_ID.to_string();
         let own = [
             ("server-id", id.as_str()),
@@ -41,7 +41,7 @@ impl Star {
     }
 
     /// Starts a hub and this many members.
-    pub(super) fn around(mut hub: Server, count: u32, options: &[(&str, &str)]) -> Result<Self> {
+    pub(crate) fn around(mut hub: Server, count: u32, options: &[(&str, &str)]) -> Result<Self> {
         hub.start_again()?;
         let (mut members, mut lines) = (Vec::new(), Vec::new());
         for id in 1..=count {
@@ -86,7 +86,7 @@ impl Star {
     }
 
     /// Waits until all links stream.
-    pub(super) fn wait_until_streaming(&self) -> Result<()> {
+    pub(crate) fn wait_until_streaming(&self) -> Result<()> {
         let streams =
             |one: Instance, count| one.wait_for_links(LinkKind::Peer, LinkState::Streaming, count);
         streams(self.hub.instance(), self.members.len())?;
@@ -95,49 +95,49 @@ impl Star {
             .try_for_each(|one| streams(one.instance(), 1))
     }
 
-    pub(super) fn member(&self, at: usize) -> Instance {
+    pub(crate) fn member(&self, at: usize) -> Instance {
         self.members[at].instance()
     }
 
     /// All instances.
-    pub(super) fn all(&self) -> Vec<Instance> {
+    pub(crate) fn all(&self) -> Vec<Instance> {
         let hub = std::iter::once(&self.hub).chain(&self.replicas);
         hub.chain(&self.members).map(Server::instance).collect()
     }
 
     /// Waits until all instances have the same data.
-    pub(super) fn wait_until_equal(&self) -> Result<Duration> {
+    pub(crate) fn wait_until_equal(&self) -> Result<Duration> {
         wait_until_equal(&self.all(), EQUAL_TIMEOUT)
     }
 
     /// Cuts a member off.
-    pub(super) fn cut(&self, at: usize) {
+    pub(crate) fn cut(&self, at: usize) {
         self.lines[at].iter().for_each(Proxy::cut);
     }
 
-    pub(super) fn heal(&self, at: usize) {
+    pub(crate) fn heal(&self, at: usize) {
         self.lines[at].iter().for_each(Proxy::heal);
     }
 
     /// Delays every line by this much in each direction.
-    pub(super) fn delay(&self, by: Duration) {
+    pub(crate) fn delay(&self, by: Duration) {
         self.lines.iter().flatten().for_each(|one| one.delay(by));
     }
 
     /// Passes at most this many bytes a second over a member's line.
-    pub(super) fn throttle(&self, at: usize, bytes_per_second: u64) {
+    pub(crate) fn throttle(&self, at: usize, bytes_per_second: u64) {
         for proxy in &self.lines[at] {
             proxy.throttle(bytes_per_second);
         }
     }
 
     /// Bytes that have passed all lines.
-    pub(super) fn bytes(&self) -> u64 {
+    pub(crate) fn bytes(&self) -> u64 {
         self.lines.iter().flatten().map(Proxy::bytes).sum()
     }
 
     /// The link by which a member pulls from the hub.
-    pub(super) fn link_of(&self, at: usize) -> Result<LinkStatus> {
+    pub(crate) fn link_of(&self, at: usize) -> Result<LinkStatus> {
         let links = self.member(at).status()?.links;
         let mut links = links.into_iter();
         let link = links.find(|link| link.kind == LinkKind::Peer);
@@ -145,14 +145,14 @@ impl Star {
     }
 
     /// Waits until a member has counted a full resync. It shows the new data before that.
-    pub(super) fn wait_for_full_resync(&self, at: usize) -> Result<()> {
+    pub(crate) fn wait_for_full_resync(&self, at: usize) -> Result<()> {
         wait_for("a completed full resync", TIMEOUT, || {
             Ok((self.link_of(at)?.full_resyncs > 0).then_some(()))
         })
     }
 
     /// No record was received twice, or sent to the master that wrote it.
-    pub(super) fn check_that_nothing_travelled_twice(&self) -> Result<()> {
+    pub(crate) fn check_that_nothing_travelled_twice(&self) -> Result<()> {
         for instance in self.all() {
             let info = instance.info("tandem")?;
             let twice = info.get("records_received_twice").map(String::as_str);
@@ -166,7 +166,7 @@ impl Star {
     }
 
     /// Waits until the hub has ended the reservation of a member, and has purged the log.
-    pub(super) fn wait_for_lost_place(&self, at: usize, segments_max: usize) -> Result<()> {
+    pub(crate) fn wait_for_lost_place(&self, at: usize, segments_max: usize) -> Result<()> {
         let owner = format!("member:{}", at + 1);
         let hub = self.hub.instance();
         wait_for("a purged log", TIMEOUT, || {

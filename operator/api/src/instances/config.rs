@@ -122,7 +122,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 54] = [
+pub const LIVE_KEYS: [LiveKey; 57] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -144,6 +144,9 @@ pub const LIVE_KEYS: [LiveKey; 54] = [
     live("hz", "10"),
     live("latency-monitor-threshold", "0"),
     live("max-clock-skew", "10"),
+    live("max-site-lag", "0"),
+    live("on-absent-site", "continue"),
+    live("return-timeout", "30"),
     live("maxclients", "10000"),
     live("maxmemory", "0"),
     live("maxmemory-policy", "noeviction"),

@@ -1,7 +1,7 @@
 //! Keys of replication: the identity of this instance, and its links to replicas, peers and other clusters.
 
 use super::Change::{AtRunTime, AtStart, ByCommand};
-use super::words::BOOT_ROLE_WORDS;
+use super::words::{ABSENT_SITE_WORDS, BOOT_ROLE_WORDS};
 use super::{Key, Read, key, read, show};
 use crate::SERVER_ID_MAX;
 use crate::value::{self, GIB, MIB, SECONDS_MAX};
@@ -182,6 +182,27 @@ pub(super) static KEYS: &[Key] = &[
         One,
         |c, v| c.peer_log_max_age = value::seconds_or_never(v, SECONDS_MAX)?,
         |c| show::seconds_or_never(c.peer_log_max_age)
+    ),
+    key!(
+        "return-timeout",
+        AtRunTime,
+        One,
+        |c, v| c.return_timeout = value::seconds_or_forever(v, SECONDS_MAX)?,
+        |c| show::seconds_or_forever(c.return_timeout)
+    ),
+    key!(
+        "max-site-lag",
+        AtRunTime,
+        One,
+        |c, v| c.max_site_lag = value::seconds_or_never(v, SECONDS_MAX)?,
+        |c| show::seconds_or_never(c.max_site_lag)
+    ),
+    key!(
+        "on-absent-site",
+        AtRunTime,
+        One,
+        |c, v| c.on_absent_site = value::choice(v, ABSENT_SITE_WORDS)?,
+        |c| show::word(ABSENT_SITE_WORDS, c.on_absent_site)
     ),
     key!(
         "duplication-port",

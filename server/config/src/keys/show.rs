@@ -50,6 +50,10 @@ pub(super) fn seconds_or_never(duration: Option<Duration>) -> String {
     seconds(duration.unwrap_or_default())
 }
 
+pub(super) fn seconds_or_forever(duration: Option<Duration>) -> String {
+    duration.map_or_else(|| "forever".to_owned(), seconds)
+}
+
 pub(super) fn yes_no(value: bool) -> String {
     if value { "yes" } else { "no" }.to_owned()
 }

@@ -1,6 +1,9 @@
 //! Spellings of the values of keys that offer a choice.
 
-use crate::{AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnLostPlace, Supervised};
+use crate::{
+    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnAbsentSite, OnLostPlace,
+    Supervised,
+};
 use tandem_acl::DefaultChannels;
 
 pub(super) const DIRECT_READS_WORDS: &[(&str, DirectReads)] = &[
@@ -26,6 +29,10 @@ pub(super) const BOOT_ROLE_WORDS: &[(&str, BootRole)] = &[
     ("auto", BootRole::Auto),
     ("resume", BootRole::Resume),
     ("waiting", BootRole::Waiting),
+];
+pub(super) const ABSENT_SITE_WORDS: &[(&str, OnAbsentSite)] = &[
+    ("continue", OnAbsentSite::Continue),
+    ("stop", OnAbsentSite::Stop),
 ];
 pub(super) const LOST_PLACE_WORDS: &[(&str, OnLostPlace)] = &[
     ("merge", OnLostPlace::Merge),

@@ -31,7 +31,11 @@ pub fn admit(mut message: Message<'_>, number: u32) -> Option<Message<'_>> {
         | Message::FullSlice { database, .. }
         | Message::FullEnd { database, .. }
         | Message::FullDone { database, .. } => *database = number,
-        Message::Ping { .. } | Message::Pong { .. } | Message::Bye { .. } => {}
+        // The receiver of a report applies it only to the database of the session.
+        Message::Ping { .. }
+        | Message::Pong { .. }
+        | Message::Freshness(_)
+        | Message::Bye { .. } => {}
         Message::Challenge(_)
         | Message::Proofs(_)
         | Message::Proved(_)

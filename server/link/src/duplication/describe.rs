@@ -89,6 +89,7 @@ impl Catalog {
                 } else {
                     0
                 },
+                incoming_lag_ms: None,
                 log_bytes: log_bytes.unwrap_or(0),
                 needs_copy: log_bytes.is_none() && phase == Phase::Log,
                 writer: self.writer_status(terms.database),

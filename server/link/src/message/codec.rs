@@ -7,6 +7,7 @@ use super::hello_codec::{
 };
 use super::text::take_reason;
 use super::{Ack, Message, MessageError, Rows};
+use crate::freshness::Report;
 use crate::proof::{Challenge, PROOFS_MAX, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
@@ -47,6 +48,7 @@ pub(super) mod kind {
     pub(in crate::message) const AUDIT_QUESTION: u8 = 30;
     pub(in crate::message) const AUDIT_ANSWER: u8 = 31;
     pub(in crate::message) const CONFLICTS: u8 = 32;
+    pub(in crate::message) const FRESHNESS: u8 = 33;
     pub(in crate::message) const RANGE_REQUEST: u8 = 40;
     pub(in crate::message) const RANGE_ANSWER: u8 = 41;
     pub(in crate::message) const CALL: u8 = 42;
@@ -141,6 +143,7 @@ impl Message<'_> {
                 put_prefixed(out, reason.as_bytes());
             }
             Self::Conflicts { packed } => tagged(out, kind::CONFLICTS).extend_from_slice(packed),
+            Self::Freshness(report) => report.encode(tagged(out, kind::FRESHNESS)),
             Self::AuditQuestion { .. } | Self::AuditAnswer { .. } => self.put_audit(out),
             Self::Challenge(_) | Self::Proofs(_) | Self::Proved(_) => self.put_proof(out),
             Self::Beacon { .. } | Self::Vote { .. } | Self::Committed { .. } => {
@@ -349,6 +352,7 @@ impl Message<'_> {
             kind::PROOFS => Message::Proofs(take_proofs(r, PROOFS_MAX)?),
             kind::PROVED => Message::Proved(take_proofs(r, 1)?.pop()),
             kind::CONFLICTS => return Ok(Message::Conflicts { packed: r.rest() }),
+            kind::FRESHNESS => Message::Freshness(Box::new(Report::decode(r)?)),
             which @ (kind::AUDIT_QUESTION | kind::AUDIT_ANSWER) => return take_audit(which, r),
             which @ kind::BEACON..=kind::COMMITTED => take_quorum(which, r)?,
             other => return take_full(other, r),

@@ -281,7 +281,7 @@ fn query_server(
             super::saving::run(server, id, args, reply);
         }
         CommandId::Compact => super::compact::run_in_transaction(server, args, reply),
-        CommandId::Wait | CommandId::WaitAof => {
+        CommandId::Wait | CommandId::WaitAof | CommandId::WaitSites => {
             super::wait::count_now(server, context.session, id, args, reply);
         }
         _ => {

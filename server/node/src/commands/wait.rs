@@ -1,9 +1,10 @@
-//! `WAIT` and `WAITAOF`: wait until replicas have received or synced the writes of a connection.
+//! `WAIT`, `WAITAOF` and `WAITSITES`: wait until replicas or other sites have received or synced the writes of a connection.
 
 use super::flow::Flow;
 use crate::base::writes::Write;
 use crate::state::server::Server;
 use crate::state::session::Session;
+use crate::state::sites::Site;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,6 +17,17 @@ use tokio::time::{self, Instant};
 /// Interval at which the connection of the client is checked.
 const CLIENT_PERIOD: Duration = Duration::from_millis(100);
 
+/// Those whose confirmations count.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Counted {
+    /// Replicas and peers that have applied the writes.
+    Replicas,
+    /// Those that have synced them.
+    SyncedReplicas,
+    /// Peers and other clusters that have applied them.
+    Sites,
+}
+
 /// Condition that a client waits for.
 #[derive(Debug, Clone)]
 struct WaitRequest {
@@ -23,10 +35,9 @@ struct WaitRequest {
     writes: SmallVec<[Write; 1]>,
     /// Whether the local log has to be synced.
     local: bool,
-    /// Number of required replicas.
+    /// Number of required confirmations.
     replicas: usize,
-    /// Whether the replicas have to sync the writes.
-    durable: bool,
+    counted: Counted,
 }
 
 impl WaitRequest {
@@ -43,10 +54,15 @@ impl WaitRequest {
         let mut writes = self.writes.clone();
         writes.retain(|write| !server.is_elsewhere(write.database));
         let local = writes.iter().all(is_durable);
-        let replicas = if self.durable {
-            links.count_durable(&writes)
-        } else {
-            links.count_applied(&writes)
+        let has_all = |site: &&Site| {
+            writes
+                .iter()
+                .all(|it| site.holds(server, it.database, it.dot))
+        };
+        let replicas = match self.counted {
+            Counted::Replicas => links.count_applied(&writes),
+            Counted::SyncedReplicas => links.count_durable(&writes),
+            Counted::Sites => server.sites().iter().filter(has_all).count(),
         };
         (usize::from(local), replicas)
     }
@@ -92,7 +108,7 @@ pub(super) fn count_now(
 }
 
 fn answer((local, replicas): (usize, usize), request: &WaitRequest, reply: &mut Reply<'_>) {
-    if request.durable {
+    if request.counted == Counted::SyncedReplicas {
         reply.array(2);
         reply.integer(local as i64);
     }
@@ -110,7 +126,7 @@ fn parse(
     let counts = args.len() - 1;
     let local = if is_aof { parse_i64(args[1]) } else { Some(0) };
     // Redis accepts a negative number of replicas for `WAIT`, but not for `WAITAOF`.
-    let replicas = parse_i64(args[counts - 1]).filter(|n| *n >= 0 || !is_aof);
+    let replicas = parse_i64(args[counts - 1]).filter(|n| *n >= 0 || id == CommandId::Wait);
     let (Some(local), Some(replicas)) = (local, replicas) else {
         return Err(Refusal::NOT_INTEGER);
     };
@@ -135,7 +151,11 @@ fn parse(
         writes: session.awaited.writes.last().into(),
         local: local == 1,
         replicas: usize::try_from(replicas).unwrap_or(0),
-        durable: is_aof,
+        counted: match id {
+            CommandId::WaitAof => Counted::SyncedReplicas,
+            CommandId::WaitSites => Counted::Sites,
+            _ => Counted::Replicas,
+        },
     };
     Ok((request, timeout))
 }
@@ -154,7 +174,7 @@ async fn wait(
     }
     if let Some(links) = server
         .links()
-        .filter(|_| request.durable && request.replicas > 0)
+        .filter(|_| request.counted == Counted::SyncedReplicas && request.replicas > 0)
     {
         let ends = request.writes.iter().map(|it| (it.database, it.lsn));
         links.shared.request_syncs(&ends.collect::<Vec<_>>());

@@ -14,7 +14,7 @@ use tandem_link::duplication::{
 use tandem_link::source::Receiver;
 use tandem_link::{Frontier, FullMode};
 use tandem_lock::{Mutex, order};
-use tandem_merge::Origin;
+use tandem_merge::{Dot, Origin};
 use tandem_proto::status::duplication::{DuplicationStatus, Traffic};
 use tandem_proto::{Address, ServerId};
 use tandem_store::{Database, Lsn, StoreError};
@@ -215,6 +215,12 @@ impl Gateway {
             .map(|one| one.durable_lsn(database.number))
             .chain(reserved)
             .min()
+    }
+
+    /// Whether the other cluster has acknowledged a record over a session that this instance runs.
+    pub(crate) fn has_delivered(&self, id: u64, database: u32, dot: Dot) -> bool {
+        let session = self.with_sessions(id, |all| all.outgoing.newest());
+        session.is_some_and(|it| it.holds(database, dot))
     }
 
     pub(super) fn with_sessions<T>(&self, id: u64, with: impl FnOnce(&mut Sessions) -> T) -> T {

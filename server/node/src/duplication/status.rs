@@ -3,8 +3,11 @@
 use super::gateway::{Gateway, MOVE_MS, ShardReport};
 use crate::base::machine::{now, uptime_ms};
 use tandem_link::duplication::{Catalog, Facts, Holdings, Key, Remote};
+use tandem_link::freshness::Scope;
 use tandem_proto::status::LinkState;
-use tandem_proto::status::duplication::{ClusterStatus, DuplicationStatus, Phase, RemoteStatus};
+use tandem_proto::status::duplication::{
+    ClusterStatus, Direction, DuplicationStatus, Phase, RemoteStatus, Terms,
+};
 
 /// Time without a message after which an open session is reported.
 const SILENCE_MS: u64 = 10_000;
@@ -63,7 +66,10 @@ impl Gateway {
             let report = owner.and_then(|it| self.shards.lock().get(it)?.reports.newest());
             match report {
                 Some(report) => self.add_relayed(one, &report),
-                None => self.add_sessions(one),
+                None => {
+                    self.add_sessions(one);
+                    one.incoming_lag_ms = self.incoming_lag_ms(catalog, &one.terms);
+                }
             }
             let lacks = |all: &Holdings| !all.contains_key(&one.terms.database);
             let there = facts.remotes.get(&one.terms.remote);
@@ -98,6 +104,19 @@ impl Gateway {
         (status.lag_ms, status.traffic) = (theirs.lag_ms, theirs.traffic);
         (status.log_bytes, status.needs_copy) = (theirs.log_bytes, theirs.needs_copy);
         status.transfer = theirs.transfer;
+        status.incoming_lag_ms = theirs.incoming_lag_ms;
+    }
+
+    /// Returns the lag behind the group of the other cluster that this instance is furthest behind.
+    fn incoming_lag_ms(&self, catalog: &Catalog, terms: &Terms) -> Option<u64> {
+        if terms.direction == Direction::Out {
+            return None;
+        }
+        let groups = catalog.writers_in(&terms.remote, terms.target)?.iter();
+        let (instance, scope) = (&self.shared.instance, Scope::Database(terms.database));
+        groups
+            .filter_map(|it| instance.lag_behind(scope, *it))
+            .max()
     }
 
     /// Whether this instance is currently its cluster's gateway.

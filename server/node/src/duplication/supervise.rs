@@ -4,11 +4,13 @@ use super::gateway::{Gateway, Plan};
 use super::{connect, forward, group, shards};
 use crate::base::machine::uptime_ms;
 use crate::base::tasks::{Tasks, boxed};
+use crate::instance::Instance;
 use crate::replication::Links;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::Frontier;
 use tandem_link::duplication::{Catalog, Facts};
+use tandem_link::freshness::Scope;
 use tandem_store::StoreError;
 use tokio::task::block_in_place;
 
@@ -129,7 +131,20 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
         shared.upgrade.note_absence(uptime_ms());
     }
     sample_lag(gateway, &plan, &facts);
+    note_unused(instance, &catalog, &facts);
     Ok(plan)
+}
+
+/// Notes that the databases which another cluster has never used are current. No session reports on them.
+fn note_unused(instance: &Instance, catalog: &Catalog, facts: &Facts) {
+    let now_ms = uptime_ms();
+    instance.freshness.with_table(|table| {
+        for (database, groups) in catalog.unused(facts) {
+            for group in groups {
+                table.note_held(Scope::Database(database), *group, now_ms);
+            }
+        }
+    });
 }
 
 fn sample_lag(gateway: &Gateway, plan: &Plan, facts: &Facts) {

@@ -3,6 +3,7 @@
 use super::catalog::StoredCatalog;
 use super::clock::InstanceClock;
 use super::elections::Elections;
+use super::freshness::Freshness;
 use super::identity::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
 use super::import_state::Import;
 use super::log_progress::LogNotifier;
@@ -65,6 +66,8 @@ pub struct Instance {
     pub(crate) swapping: Mutex<(), order::Swap>,
     /// Evidence that this instance has not been replaced.
     pub tenure: SharedTenure,
+    /// How current its copy of the writes of other sites is.
+    pub(crate) freshness: Freshness,
     /// State of the `rw-port`.
     pub(crate) routing: SharedRouting,
     /// Addresses and cards of the other instances.
@@ -142,6 +145,7 @@ impl Instance {
             // Only the operator sets this port.
             tenure: SharedTenure::new(config.rw_port.is_some()),
             expects_failover: AtomicBool::new(config.rw_port.is_some()),
+            freshness: Freshness::default(),
             routing: SharedRouting::new(routing),
             role: RoleMachine::new(id, meta.role, Arc::clone(&quorum)),
             quorum,

@@ -13,6 +13,7 @@ use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::uptime_ms;
 use crate::base::memory;
 use crate::base::publication::{Topic, USES_CHANNEL};
+use crate::instance::freshness::Service;
 use crate::notify::keyspace_events::{Event, KeyEvent};
 use crate::state::eviction::{totals, writable};
 use crate::state::server::Server;
@@ -290,6 +291,7 @@ impl<'s> Cache<'s> {
         server.accepts_writes().is_ok()
             && self.behind_since.is_none()
             && server.paused().is_none()
+            && instance.freshness.service() == Service::Open
             && instance.gate() == Gate::Open
             && !instance.tenure.has_lapsed(uptime_ms())
     }

@@ -5,6 +5,7 @@ use super::manual_compaction::ManualCompaction;
 use super::{SweepResult, Sweeper, log_space, upkeep};
 use crate::base::holds::Task;
 use crate::base::machine::uptime_ms;
+use crate::instance::freshness::Service;
 use crate::instance::identity::{StoredRole, Target};
 use crate::replication::heartbeats;
 use crate::state::server::Server;
@@ -139,6 +140,7 @@ impl Scheduler<'_> {
         server.tracker.evict(EVICTED_PER_ROUND);
         // If this primary may have been replaced, the new one may have extended the expiry of these keys.
         let is_held = server.paused().is_some()
+            || instance.freshness.service() != Service::Open
             || instance.gate() != Gate::Open
             || instance.tenure.has_lapsed(uptime_ms());
         if !is_held && let Some(_step) = instance.holds[Task::Expiry].begin() {

@@ -3,6 +3,7 @@
 //! counters that are no longer valid are removed without a record (rule 9). Replicas hide expired
 //! keys but never remove them.
 
+mod absence;
 mod pass;
 mod replicas;
 
@@ -11,6 +12,7 @@ use crate::base::memory;
 use crate::instance::Instance;
 use crate::notify::keyspace_events::Notifier;
 use crate::replication::Links;
+use absence::Absence;
 pub use pass::SweepResult;
 use pass::{ExpiryPass, ReplicaSilence};
 use replicas::ReplicaRecords;
@@ -93,6 +95,7 @@ impl Sweeper {
                 database,
                 notifier,
                 meta: &meta,
+                absence: Absence::find(instance, database.number, &members, absence),
                 members,
                 overdue: overdue.map(|(origin, _)| *origin).collect(),
                 now: instance.clock.now(),

@@ -10,6 +10,8 @@ use crate::base::memory;
 use crate::base::threads::io_threads;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::{Instance, boot, conflicts, damage};
+use crate::maintenance::returning::Returning;
+use crate::maintenance::site_lag;
 use crate::maintenance::{compaction, save_conflicts, scrub, time_index};
 use crate::maintenance::{role_check, rw_route, schedule, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
@@ -351,12 +353,15 @@ fn serve(
     let acceptor = listen(&server)?;
     instance.routing.port.get_or_init(|| acceptor.rw_port());
     instance.refresh_catalog()?;
+    let returning = Returning::new(&server);
     boot::take_role(instance, &runtime)?;
     let elector = start_links(&server, &link_addresses)?;
     server.refresh_link_health();
     if let Err(error) = Control::lock(&server).resume() {
         tracing::error!(error = error.into_line(), "failed to resume the import");
     }
+    returning.start();
+    server.spawn(site_lag::run(Arc::clone(&server)));
     server.spawn(watch_primary(Arc::clone(&server)));
     server.spawn(role_check::run(Arc::clone(&server)));
     server.spawn(rw_route::run(Arc::clone(&server)));

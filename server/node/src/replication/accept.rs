@@ -19,6 +19,7 @@ use crate::instance::socket::Socket;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_link::freshness::Scope;
 use tandem_link::handshake::{Held, decide};
 use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
@@ -242,7 +243,8 @@ async fn serve_connection(
             return write_message(&mut socket, &message, LAST_MESSAGE_TIMEOUT).await;
         }
     };
-    let downstream = Arc::new(Downstream::new(Arc::clone(&receiver), hello));
+    let downstream = Downstream::new(&shared.instance, Arc::clone(&receiver), hello, Scope::All);
+    let downstream = Arc::new(downstream);
     if session.has_leader() {
         let mut task = VoterTask::new(shared, &downstream, session, socket, settings.timeout)?;
         let bye = attend(shared, &downstream, hello, answer, Box::pin(task.run())).await;

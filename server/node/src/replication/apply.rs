@@ -3,6 +3,7 @@
 use super::handshake::Adoption;
 use super::overruled;
 use super::publish;
+use super::questions;
 use super::queue::Queue;
 use super::seen_messages::Name;
 use super::shared::Shared;
@@ -23,6 +24,7 @@ use tandem_link::receiver::{Progress, ReceiveError, Switched};
 use tandem_link::{
     FullMode, Host, Message, PreviousKinds, ReceiverSession, Refusal, RefuseCode, Verdict, Welcome,
 };
+use tandem_merge::Stamp;
 use tandem_proto::status::LinkKind;
 use tandem_store::{Crew, Database, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;
@@ -80,6 +82,11 @@ impl Host for Applier {
             return None;
         }
         self.crew.as_ref()
+    }
+
+    fn time_as_writer(&self) -> Option<Stamp> {
+        let instance = &self.shared.instance;
+        instance.is_writable().then(|| instance.clock.now())
     }
 
     fn previous_kinds(&self, database: &Database, record: &[u8]) -> PreviousKinds {
@@ -195,6 +202,13 @@ impl Applier {
             }
             if matches!(message, Message::Pong { .. }) {
                 self.shared.instance.syncer.request();
+                continue;
+            }
+            if let Message::Freshness(report) = message {
+                // During a full resync, the records before it have gone to a state that is not in use yet.
+                if !session.is_resyncing() {
+                    questions::note_report(&self.shared, &self.upstream, *report);
+                }
                 continue;
             }
             if let Message::Conflicts { packed } = message {

@@ -1,8 +1,11 @@
 //! A linked receiver, with the signals for its tasks.
 
 use super::outbox::Outbox;
+use super::reports::Reports;
 use super::wire::WireError;
+use crate::instance::Instance;
 use std::sync::Arc;
+use tandem_link::freshness::Scope;
 use tandem_link::source::Receiver;
 use tandem_link::{Hello, Version};
 use tandem_lock::Mutex;
@@ -17,6 +20,8 @@ pub(crate) struct Downstream {
     pub(crate) wake: Notify,
     /// Published messages that were not sent yet.
     pub(crate) outbox: Outbox,
+    /// Answers to its questions how current this instance is.
+    pub(super) reports: Reports,
     /// Version of the protocol on its link.
     pub(crate) version: Version,
     /// Whether its data is compared with this instance's.
@@ -30,11 +35,17 @@ pub(crate) struct Downstream {
 }
 
 impl Downstream {
-    pub(crate) fn new(receiver: Arc<Receiver>, hello: &Hello) -> Self {
+    pub(crate) fn new(
+        instance: &Instance,
+        receiver: Arc<Receiver>,
+        hello: &Hello,
+        scope: Scope,
+    ) -> Self {
         Self {
             receiver,
             wake: Notify::new(),
             outbox: Outbox::new(hello),
+            reports: Reports::new(instance, hello, scope),
             version: hello.version,
             is_audited: hello.version >= Version::AUDITS && hello.kind != LinkKind::Handover,
             conflicts_wanted: Notify::new(),

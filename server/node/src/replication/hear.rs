@@ -5,9 +5,11 @@ use super::overruled;
 use super::shared::{Settings, Shared};
 use super::wire::{WireError, read_frame};
 use crate::base::machine::now;
-use tandem_link::message::CONFLICTS_WANTED;
+use tandem_link::freshness::Standing;
+use tandem_link::message::{CONFLICTS_WANTED, FRESHNESS_WANTED, STANDING};
 use tandem_link::source::MessageOutcome;
 use tandem_link::{Message, Now};
+use tandem_proto::status::LinkKind;
 use tokio::io::{AsyncRead, BufReader};
 
 /// Largest message of a receiver, in bytes: its version vector after a full resync.
@@ -35,6 +37,21 @@ pub(super) fn hear(
             asked_ms: CONFLICTS_WANTED,
             ..
         } => downstream.conflicts_wanted.notify_one(),
+        Message::Pong {
+            asked_ms: FRESHNESS_WANTED,
+            clock_ms,
+        } => {
+            downstream.reports.prepare(&shared.instance, clock_ms);
+            downstream.wake.notify_one();
+        }
+        Message::Pong {
+            asked_ms: STANDING,
+            clock_ms,
+        } if downstream.receiver.kind == LinkKind::Replica
+            && Standing::decode(clock_ms) == Standing::Serving =>
+        {
+            shared.instance.freshness.note_serving_replica();
+        }
         _ => {}
     }
     let outcome = downstream.receiver.message(&shared.endpoint, message, now);

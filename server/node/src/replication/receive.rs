@@ -13,6 +13,7 @@ use super::call_transport::{card_only, connect_and_send};
 use super::conflicts;
 use super::handshake::{Adoption, Agreed, hello};
 use super::overruled::{self, Exchange};
+use super::questions;
 use super::queue::{QUEUE_FRAMES, Queue, TransportError};
 use super::refill::Refill;
 use super::shared::{PING_PERIOD, Settings, Shared};
@@ -243,7 +244,7 @@ pub(super) async fn pull(
     let version = agreed.hello.version;
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, frames) = mpsc::channel(QUEUE_FRAMES);
-    let (asked, questions) = mpsc::channel(1);
+    let (asked, audited) = mpsc::channel(1);
     let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
     if let Err(ReceiveError::Diverged { needs_resync }) = begun {
         if needs_resync {
@@ -255,6 +256,8 @@ pub(super) async fn pull(
     let (applier, session) = begun.map_err(ApplyError::from)?;
     let acks = Arc::clone(session.acks());
     let offered = Arc::clone(&applier.conflicts_offered);
+    let asks = upstream.wanted.kind != LinkKind::Handover;
+    let asking = questions::ask(shared, upstream, applier.withheld.is_empty(), &outgoing);
     let (reading, writing) = tokio::io::split(socket);
     let writing = Arc::new(Mutex::new(writing));
     // The senders are cloned, so that no queue ends before the reason for that is known here.
@@ -277,8 +280,9 @@ pub(super) async fn pull(
     let mut applying = shared.runtime.spawn_blocking(applying);
     let ended = tokio::select! {
         ended = attend(transport, lendable.as_deref()) => ended.map_err(Failure::from),
-        () = answer_questions(shared, questions, &outgoing) => Ok(()),
+        () = answer_questions(shared, audited, &outgoing) => Ok(()),
         never = Box::pin(overruled::request(shared, exchange, &offered, &outgoing)) => match never {},
+        never = Box::pin(asking), if asks => match never {},
         ended = run_timers(shared, &acks, &outgoing) => ended,
         () = tell_upgrade(shared, version, &outgoing) => Ok(()),
         ended = retry_refused(refused) => ended,

@@ -45,6 +45,7 @@ pub(crate) async fn send_frames(
     loop {
         out.clear();
         downstream.outbox.take(session, usize::MAX, &mut out);
+        downstream.reports.take(session, &mut out);
         let is_ready = session.is_ready(store);
         if is_ready {
             block_in_place(|| session.step(store, now(), &mut out))?;

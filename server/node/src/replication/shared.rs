@@ -50,6 +50,8 @@ pub(crate) struct Shared {
     /// The shards that fetch a partition, by its number. The log is kept while their sessions last.
     pub(crate) tunnels: Mutex<BTreeMap<u32, LiveSet<Receiver>>>,
     pub(crate) dials: Mutex<Vec<Arc<Upstream>>, order::Dials>,
+    /// The links that are receiving all that they should, also from other clusters.
+    pub(crate) sources: Mutex<LiveSet<Arc<Upstream>>>,
     /// The request of a running `REPLICAOF`, until a link has taken it.
     pub(crate) requested: Mutex<Option<Request>, order::Requested>,
     /// The comparisons with the data of receivers.
@@ -133,6 +135,7 @@ impl Shared {
             voter_links: VoterLinks::default(),
             tunnels: Mutex::default(),
             dials: Mutex::default(),
+            sources: Mutex::default(),
             requested: Mutex::default(),
             audits: Arc::new(Audits::load(&directory)),
             conflict_added,

@@ -17,6 +17,7 @@ use anyhow::{Result, bail};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tandem_link::freshness::Scope;
 use tandem_link::message::{FRAME_BYTES_MAX, Hello, Lead, WelcomeDatabase};
 use tandem_link::source::Receiver;
 use tandem_link::{Decision, FullMode, Message, SourceSession, Verdict, Version, Welcome};
@@ -87,6 +88,7 @@ pub(crate) async fn send(
         answer.verdict = Verdict::Refused(refusal.clone());
     }
     let verdict = answer.verdict.clone();
+    let scope = Scope::Database(answer.number);
     let welcome = Welcome {
         cluster_id: meta.cluster_id,
         server_id: meta.server_id,
@@ -103,7 +105,7 @@ pub(crate) async fn send(
         bail!(refusal);
     }
     let receiver = Arc::new(Receiver::new(&hello, name.to_owned(), None, now()));
-    let downstream = Downstream::new(Arc::clone(&receiver), &hello);
+    let downstream = Downstream::new(&shared.instance, Arc::clone(&receiver), &hello, scope);
     let (endpoint, said) = (&shared.endpoint, (&Arc::from(hello), &welcome));
     let mut session =
         SourceSession::begin(store, endpoint, &receiver, said, settings.source, now())?;
@@ -156,12 +158,14 @@ pub(crate) async fn receive(
         incarnation: hello.own.map_or(0, |own| own.incarnation),
         run: hello.run,
     };
+    let upstream = Upstream::with_scope(wanted.clone(), Scope::Database(number), None);
+    upstream.met(&welcome);
+    upstream.record_message();
     let agreed = Agreed {
         adoption: Adoption::new(&wanted, &welcome, Decision::default()),
         hello,
         welcome: *welcome,
     };
-    let upstream = Upstream::new(wanted, None);
     attached(&upstream);
     let ended = pull(shared, &upstream, &settings, agreed, pipe, None).await;
     *requested = *upstream.requested_resync.lock();

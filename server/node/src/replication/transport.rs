@@ -8,7 +8,8 @@ use crate::base::machine::{now, uptime_ms};
 use crate::base::memory;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_link::message::{FRAME_BYTES_MAX, Lane, RECEIVING, SYNC_WANTED};
+use tandem_link::freshness::Standing;
+use tandem_link::message::{FRAME_BYTES_MAX, Lane, RECEIVING, STANDING, SYNC_WANTED};
 use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::{Message, Throttle, receiver};
 use tandem_proto::status::LinkKind;
@@ -110,6 +111,14 @@ async fn read(
                 if let Message::AuditQuestion { database, question } = message {
                     let sent = asked.try_send((database, question.to_vec()));
                     sent.map_err(|_| WireError::Unexpected("a question before the last answer"))?;
+                    continue;
+                }
+                if let Message::Pong {
+                    asked_ms: STANDING,
+                    clock_ms,
+                } = message
+                {
+                    upstream.answers.lock().standing = Some(Standing::decode(clock_ms));
                     continue;
                 }
                 // A request to sync has to wait for the records before it.

@@ -6,6 +6,7 @@ use crate::instance::identity::Target;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tandem_link::freshness::{CURRENT_MS, Scope, Source, Standing};
 use tandem_link::receiver::Reason;
 use tandem_link::{FullMode, Welcome};
 use tandem_lock::{Mutex, order};
@@ -60,9 +61,23 @@ pub(crate) struct LinkCounts {
     pub(crate) applied: AtomicU64,
 }
 
+/// The answers of a source to the question how current it is. Times are uptimes.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Answers {
+    /// `None` until it has answered on this connection.
+    pub(super) standing: Option<Standing>,
+    /// Time up to which all that it had is applied.
+    pub(super) held_ms: Option<u64>,
+    /// The latest such time at which it was serving.
+    pub(super) current_ms: Option<u64>,
+}
+
 /// A link that this instance dials.
 pub(crate) struct Upstream {
     pub(crate) wanted: LinkSpec,
+    /// The databases that it carries.
+    pub(super) scope: Scope,
+    pub(super) answers: Mutex<Answers>,
     /// Full resync that was requested.
     pub(crate) requested_resync: Mutex<Option<FullMode>>,
     /// Attempts to refill damaged databases from this source. Links to other clusters and shards make none.
@@ -129,11 +144,18 @@ impl ReportedState {
 impl Upstream {
     /// Creates a link. It takes over the statistics of an older link to the same source.
     pub(crate) fn new(wanted: LinkSpec, older: Option<&Self>) -> Arc<Self> {
+        Self::with_scope(wanted, Scope::All, older)
+    }
+
+    /// Like [`Self::new`], for a link that may carry only one database.
+    pub(super) fn with_scope(wanted: LinkSpec, scope: Scope, older: Option<&Self>) -> Arc<Self> {
         let last = |of: fn(&Self) -> &AtomicU64, first| {
             AtomicU64::new(older.map_or(first, |older| of(older).load(Ordering::Relaxed)))
         };
         Arc::new(Self {
             wanted,
+            scope,
+            answers: Mutex::new(older.map_or_else(Answers::default, |it| *it.answers.lock())),
             requested_resync: Mutex::new(None),
             refill: Mutex::new(None),
             by_hand: AtomicBool::new(false),
@@ -210,6 +232,7 @@ impl Upstream {
     /// Records the identity of the source.
     pub(crate) fn met(&self, welcome: &Welcome) {
         self.is_source_gone.store(false, Ordering::Relaxed);
+        self.answers.lock().standing = None;
         let mut shown = self.shown.lock();
         shown.server_id = welcome.server_id;
         (shown.run, shown.epoch) = (welcome.run, welcome.epoch);
@@ -292,7 +315,21 @@ impl Upstream {
         self.turn.load(Ordering::Acquire) == turn
     }
 
+    /// Describes the link for the decision whether this instance is current.
+    pub(crate) fn as_source(&self) -> Source {
+        let answers = *self.answers.lock();
+        Source {
+            scope: self.scope,
+            heard_ms: self.last_received_ms.load(Ordering::Relaxed),
+            standing: answers.standing,
+            current_ms: answers.current_ms,
+        }
+    }
+
     pub(crate) fn status(&self) -> LinkStatus {
+        // Only an overdue report reveals the records that are still in the buffers of the network.
+        let held_ms = self.answers.lock().held_ms;
+        let overdue_since = held_ms.filter(|it| uptime_ms() > it + CURRENT_MS);
         let shown = self.shown.lock();
         let transfer = shown.transfer_at(uptime_ms());
         let last_ms = self.last_received_ms.load(Ordering::Relaxed);
@@ -302,6 +339,7 @@ impl Upstream {
             0 => Some(last_ms),
             since => Some(since),
         };
+        let behind_since = behind_since.into_iter().chain(overdue_since).min();
         LinkStatus {
             kind: self.wanted.kind,
             host: self.wanted.target.host.clone(),

@@ -74,6 +74,7 @@ pub(super) fn send(
         }
         let batch_bytes = out.len() - before;
         let has_messages = downstream.outbox.take(session, ROUND_BYTES_MAX, out);
+        downstream.reports.take(session, out);
         let wait_ms = session.pulse(time, out)?;
         // No write that follows `DEBUG CUT-LINKS` may reach a voter.
         shared.check_not_cut()?;

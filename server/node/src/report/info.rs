@@ -237,7 +237,8 @@ fn about_persistence(server: &Server, out: &mut String) {
     };
     let saving = server.stats.saving.load(Ordering::Relaxed);
     line(out, "# Persistence");
-    field(out, "loading", 0);
+    let is_returning = server.instance.freshness.wait().is_some();
+    field(out, "loading", u8::from(is_returning));
     field(out, "async_loading", 0);
     field(out, "rdb_changes_since_last_save", 0);
     field(out, "rdb_bgsave_in_progress", u8::from(saving));

@@ -9,6 +9,7 @@ use tandem_link::neighbours::Neighbour;
 use tandem_link::quorum::Gate;
 use tandem_merge::{History, OriginIndex};
 use tandem_proto::status::VolumeStatus;
+use tandem_proto::status::sites::SitesStatus;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus, VvRow};
 use tandem_proto::{Address, InstanceId};
 use tandem_store::Database;
@@ -116,6 +117,17 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         archive: server.upkeep.archived.status(),
         contacts: Box::new(instance.contacts()),
         conflicts: Some(instance.store.conflicts().status()),
+        sites: Some(Box::new(sites(server))),
+    }
+}
+
+fn sites(server: &Server) -> SitesStatus {
+    let instance = &server.instance;
+    SitesStatus {
+        returning: instance.freshness.wait().map(|it| it.to_string()),
+        awaits_duplication: instance.freshness.is_copy_announced(),
+        groups: instance.group_lags(),
+        held_writes: server.site_hold.reason(),
     }
 }
 

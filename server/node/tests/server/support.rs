@@ -97,6 +97,10 @@ impl Site {
         if !words.iter().any(|word| word == "--io-threads") {
             words.extend(["--io-threads".to_owned(), "2".to_owned()]);
         }
+        // Many tests restart a master while the other one is away.
+        if !words.iter().any(|word| word == "--return-timeout") {
+            words.extend(["--return-timeout".to_owned(), "1".to_owned()]);
+        }
         words
     }
 

@@ -110,8 +110,8 @@ fn an_idle_master_writes_heartbeats_while_the_other_waits_to_sweep_and_then_is_s
 }
 
 #[test]
-fn keys_kept_for_an_absent_master_are_swept_past_the_bound() {
-    let (one, mut two) = pair(&["--hz", "50", "--member-absence-bound", "4"]);
+fn keys_that_an_absent_master_may_have_renewed_are_kept_until_it_returns() {
+    let (one, mut two) = pair(&["--hz", "50", "--member-absence-bound", "1"]);
     two.client().ok(&["SET", "theirs", "v"]);
     until("the write arrives", || keyspace(&one).is_some());
     let mut client = one.client();
@@ -125,13 +125,14 @@ fn keys_kept_for_an_absent_master_are_swept_past_the_bound() {
     until("the key is not counted", || {
         client.integer(&["DBSIZE"]) == 1
     });
+    client.ok(&["SET", "later", "v", "PX", "2000"]);
+    wait_until_forgotten(&[&one], "later");
     assert!(
         !is_forgotten(&one, "k"),
-        "the sweep waits for the other master"
+        "the sweep waits for the other master beyond the bound"
     );
-    until("the key is swept past the bound", || {
-        is_forgotten(&one, "k")
-    });
+    two.begin();
+    wait_until_forgotten(&[&one, &two], "k");
     assert_eq!(client.call(&["GET", "theirs"]), bulk("v"));
 }
 

@@ -27,6 +27,7 @@ impl AdminCommand {
             Self::Resync { .. } => "RESYNC",
             Self::Instances(_) => "INSTANCES",
             Self::LateWrites(_) => "LATEWRITES",
+            Self::Await(_) => "AWAIT",
             Self::Meet(_) => "MEET",
             Self::Disconnect | Self::Drain | Self::Recall { .. } => "DISCONNECT",
             Self::Rw(_) => "RW",
@@ -90,7 +91,9 @@ impl AdminCommand {
             } => out.arg(server_id).flag("FORCE", *is_forced),
             Self::Resync { server_id } => out.args(server_id),
             Self::Instances(instance_ids) => out.args(instance_ids),
-            Self::LateWrites(is_on) => out.arg(if *is_on { "ON" } else { "OFF" }),
+            Self::LateWrites(is_on) | Self::Await(is_on) => {
+                out.arg(if *is_on { "ON" } else { "OFF" })
+            }
             Self::Meet(addresses) => addresses.iter().fold(&mut out, Encoder::address),
             Self::Rw(RwCommand::Set(route)) => out.arg("SET").route(route),
             Self::Rw(RwCommand::Release(route)) => out.arg("RELEASE").route(route),

@@ -31,8 +31,8 @@ pub struct Context {
 pub enum ParseError {
     #[error(
         "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-         RESYNC, INSTANCES, LATEWRITES, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
-         BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER, CONFLICTS"
+         RESYNC, INSTANCES, LATEWRITES, AWAIT, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, \
+         BACKUP, BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER, CONFLICTS"
     )]
     Unknown,
     /// Invalid arguments of `HANDOVER`.
@@ -143,6 +143,8 @@ impl AdminCommand {
             (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id).into()).collect()),
             (b"latewrites", [word]) if is(word, "on") => Self::LateWrites(true),
             (b"latewrites", [word]) if is(word, "off") => Self::LateWrites(false),
+            (b"await", [word]) if is(word, "on") => Self::Await(true),
+            (b"await", [word]) if is(word, "off") => Self::Await(false),
             (b"meet", _) => Self::Meet(address_pairs(args)?),
             (b"disconnect", []) => Self::Disconnect,
             (b"disconnect", [option]) if is(option, "keeprw") => Self::Drain,

@@ -85,6 +85,8 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("INSTANCES 0a 0b", Instances(vec!["0a".into(), "0b".into()])),
         ("LATEWRITES ON", AdminCommand::LateWrites(true)),
         ("LATEWRITES OFF", AdminCommand::LateWrites(false)),
+        ("AWAIT ON", AdminCommand::Await(true)),
+        ("AWAIT OFF", AdminCommand::Await(false)),
         ("MEET a 1", AdminCommand::Meet(vec![Address { host: "a".into(), port: 1 }])),
         ("DISCONNECT", Disconnect),
         ("DISCONNECT KEEPRW", AdminCommand::Drain),
@@ -172,8 +174,8 @@ fn invalid_arguments_have_their_golden_replies() {
                 "DISCONNECT x",
             ],
             "unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-             RESYNC, INSTANCES, LATEWRITES, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
-             BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER, CONFLICTS",
+             RESYNC, INSTANCES, LATEWRITES, AWAIT, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, \
+             BACKUP, BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER, CONFLICTS",
         ),
         (
             &["STATUS x", "STATUS PROBE 99", "STATUS PROBE 86400001"],

@@ -117,6 +117,7 @@ fn is_dangerous(named: Named) -> bool {
 }
 
 fn is_connection(named: Named) -> bool {
-    use CommandId::{Command, Wait, WaitAof};
-    named.spec.group == Group::Connection || matches!(named.spec.id, Command | Wait | WaitAof)
+    use CommandId::{Command, Wait, WaitAof, WaitSites};
+    named.spec.group == Group::Connection
+        || matches!(named.spec.id, Command | Wait | WaitAof | WaitSites)
 }

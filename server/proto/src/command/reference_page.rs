@@ -68,7 +68,7 @@ const REDIS: &[(&str, &str)] = &[
         "Keys",
         "copy del dump exists expire expireat expiretime keys migrate move object persist pexpire \
          pexpireat pexpiretime pttl randomkey rename renamenx restore restore-asking scan sort \
-         sort_ro touch ttl type unlink wait waitaof",
+         sort_ro touch ttl type unlink wait waitaof waitsites",
     ),
     ("Transactions", "discard exec multi unwatch watch"),
     (

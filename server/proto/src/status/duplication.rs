@@ -163,6 +163,10 @@ pub struct DuplicationStatus {
     pub incoming: u64,
     /// Age of the oldest pending record.
     pub lag_ms: u64,
+    /// Age of the latest moment up to which this cluster holds all writes of the other one. Absent if none is known, if
+    /// this cluster only sends, and up to 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub incoming_lag_ms: Option<u64>,
     /// Size of the log that is kept for the other cluster.
     pub log_bytes: u64,
     /// Whether log that the other cluster needs was purged, so that all data has to be copied.

@@ -77,6 +77,7 @@ impl World {
             }),
             contacts: Box::default(),
             conflicts: None,
+            sites: None,
             expects_late_writes: None,
             writes_set_aside_ms: None,
             can_vote: true,

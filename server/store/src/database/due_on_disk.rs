@@ -194,6 +194,7 @@ fn read(
         found.ended.push(Ended {
             key: key.clone(),
             end,
+            created: 0,
             by: smallvec![dot],
             is_only_here: false,
             is_shown: false,

@@ -29,6 +29,8 @@ pub struct Ended {
     pub key: Vec<u8>,
     /// The time of expiry.
     pub end: Stamp,
+    /// The time of its creation; 0 if it is [unread](Self::is_unread).
+    pub created: Stamp,
     /// The records that set the expiry.
     pub by: SmallVec<[Dot; 2]>,
     /// Whether the key was never sent to another group.
@@ -118,6 +120,7 @@ impl Found {
             self.ended.push(Ended {
                 key: key(),
                 end,
+                created: object.created_at(),
                 by: object.ttl_dots().collect(),
                 is_only_here,
                 is_shown: object.shows_after(object.hidden_upto(now)),

@@ -516,6 +516,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         hub: name.group() == "hub",
         contacts: Box::default(),
         conflicts: None,
+        sites: None,
         can_vote: true,
         can_elect: false,
         expects_late_writes: None,

@@ -380,6 +380,11 @@ impl SourceSession {
         }
     }
 
+    /// Whether no database was refused.
+    pub fn is_whole(&self) -> bool {
+        self.refused.is_empty()
+    }
+
     /// Appends the messages that are due once a second: the positions of the logs, the reservations
     /// for a replica, and a ping.
     pub fn tick(&mut self, now: Now, out: &mut Vec<u8>) -> Result<(), FeedError> {

@@ -9,14 +9,15 @@ use crate::commands::pubsub::is_listening_in_resp2;
 use crate::commands::scripting::busy_reason;
 use crate::commands::step::Request;
 use crate::commands::{resolve, store_errors};
+use crate::instance::freshness::Service;
 use crate::instance::patience::Stake;
 use crate::state::clients::Access;
 use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
 use std::sync::atomic::Ordering;
 use tandem_link::quorum::Gate;
-use tandem_proto::Refusal;
 use tandem_proto::command::{CommandSpec, Flags, Rules};
+use tandem_proto::{Code, Refusal};
 use tandem_store::StoreError;
 
 /// A client, inside or outside of `MULTI`.
@@ -68,6 +69,9 @@ impl Caller for Client {
         let spec = request.spec();
         if is_listening_in_resp2(context.session) && !spec.rules.contains(Rules::WHILE_SUBSCRIBED) {
             return Err(not_while_subscribed(spec).into());
+        }
+        if context.server.instance.freshness.service() != Service::Open {
+            check_return(context.server, spec)?;
         }
         resolve::route(context, request)?;
         if waits_for_subscribers(context, spec) {
@@ -139,6 +143,25 @@ fn check_reserved_place(
     }
     server.stats.rejected.fetch_add(1, Ordering::Relaxed);
     Err(Denial::Disconnected(FULL))
+}
+
+/// Delays or refuses a command that needs current data, or by which a client checks the health of the server.
+#[cold]
+fn check_return(server: &Server, spec: &CommandSpec) -> Result<(), Denial> {
+    let has = |flag| spec.flags.contains(flag);
+    if has(Flags::ADMIN) || (has(Flags::STALE) && !spec.runs_script()) {
+        return Ok(());
+    }
+    let freshness = &server.instance.freshness;
+    match (freshness.service(), freshness.wait()) {
+        (Service::Open, _) => Ok(()),
+        (Service::Refused, Some(wait)) => {
+            let text = format!("this instance is not current: {wait}");
+            Err(Refusal::new(Code::Loading, text).into())
+        }
+        // Without a reason, the service is about to open.
+        (Service::Delayed | Service::Refused, _) => Err(Denial::Postponed),
+    }
 }
 
 #[cold]

@@ -2,6 +2,7 @@
 
 mod fields;
 
+use super::absence::Absence;
 use super::replicas::ReplicaRecords;
 use crate::instance::identity::Meta;
 use crate::notify::keyspace_events::{Event, KeyEvent, Notifier};
@@ -69,9 +70,12 @@ pub(super) struct ExpiryPass<'a> {
     pub(super) notifier: &'a Notifier,
     pub(super) meta: &'a Meta,
     pub(super) members: Vec<ServerId>,
+    /// Present while some of them are absent.
+    pub(super) absence: Option<Absence>,
     /// Origins that have waited for an instance of their group for longer than the absence bound.
     pub(super) overdue: Vec<Origin>,
     pub(super) now: Stamp,
+    /// Longest wait for another instance of the local group. The wait for other groups has no limit.
     pub(super) absence_ms: u64,
     /// Size of the loaded and changed objects above which no more keys are loaded until a checkpoint has succeeded.
     pub(super) dirty_bytes_max: usize,
@@ -154,11 +158,17 @@ impl ExpiryPass<'_> {
         let mut result = Ok(());
         if self.is_writer {
             let mut stays = Vec::new();
+            let creations: Vec<Stamp> = found.ended.iter().map(|it| self.creation_of(it)).collect();
             {
                 let commit = self.database.commit();
                 let sweep = self.sweep_of(&commit);
-                for ended in &found.ended {
-                    if self.may_remove(&commit, &sweep, ended, swept) && !self.is_passive {
+                let of_present = self.sweep_of_present(&commit);
+                for (ended, created) in found.ended.iter().zip(creations) {
+                    let sweep = match &of_present {
+                        Some((absence, sweep)) if absence.has_missed(created, ended.end) => sweep,
+                        _ => &sweep,
+                    };
+                    if self.may_remove(&commit, sweep, ended, swept) && !self.is_passive {
                         if ended.is_unread {
                             unread.push(ended);
                         } else {
@@ -237,13 +247,39 @@ impl ExpiryPass<'_> {
 
     /// Returns the origins that have to confirm an expiry.
     fn sweep_of<'c>(&self, commit: &'c Commit) -> Sweep<'c> {
+        self.sweep_among(commit, &self.members)
+    }
+
+    /// Like [`Self::sweep_of`], for the keys that the absent members have missed.
+    fn sweep_of_present<'c>(&self, commit: &'c Commit) -> Option<(&Absence, Sweep<'c>)> {
+        let absence = self.absence.as_ref()?;
+        Some((absence, self.sweep_among(commit, &absence.present)))
+    }
+
+    fn sweep_among<'c>(&self, commit: &'c Commit, members: &[ServerId]) -> Sweep<'c> {
         let group = self.meta.server_id;
         let is_presumed_settled = |origin: Origin| {
             let is_alone = origin.server_id == group && self.meta.siblings.is_empty();
             is_alone || self.overdue.contains(&origin)
         };
         let (history, own) = (&commit.history, commit.own());
-        Sweep::new(history, own, group, &self.members, &is_presumed_settled)
+        Sweep::new(history, own, group, members, &is_presumed_settled)
+    }
+
+    /// Returns when a key was created, or 0 if that is unknown. Reads an unread key only if the answer could matter.
+    fn creation_of(&self, ended: &Ended) -> Stamp {
+        let absence = self.absence.as_ref();
+        if !ended.is_unread || !absence.is_some_and(|it| it.has_missed(ended.end, ended.end)) {
+            return ended.created;
+        }
+        let created = self
+            .database
+            .lock_one(&ended.key, self.now)
+            .and_then(|locked| {
+                locked.read(|view| view.object(&ended.key).map_or(0, Object::created_at))
+            });
+        // A key that cannot be read stays, and is reported by whatever reads it next.
+        created.unwrap_or(0)
     }
 
     fn passed_ms(&self, end: Stamp) -> u64 {
@@ -260,9 +296,6 @@ impl ExpiryPass<'_> {
     ) -> bool {
         let key = ended.expired();
         let passed_ms = self.passed_ms(ended.end);
-        if passed_ms > self.absence_ms {
-            return true;
-        }
         let is_own = |group: ServerId| group == self.meta.server_id;
         if self.members.iter().all(|member| is_own(*member)) {
             return sweep.may_remove(&key);
@@ -276,7 +309,7 @@ impl ExpiryPass<'_> {
             return false;
         }
         // No other master confirms the expiry of such a key, but the replicas have it.
-        if key.is_only_here && self.silence.holds_key(passed_ms) {
+        if key.is_only_here && self.silence.holds_key(passed_ms) && passed_ms <= self.absence_ms {
             swept.awaits_replicas = true;
             return false;
         }
@@ -365,7 +398,7 @@ mod tests {
     use tandem_store::{Options, Store};
 
     #[test]
-    fn a_member_that_may_have_a_successor_keeps_expired_keys_until_the_absence_bound() {
+    fn a_member_that_may_have_a_successor_keeps_expired_keys() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         let machine = Machine::default();
@@ -380,6 +413,7 @@ mod tests {
         let ended = Ended {
             key: b"k".to_vec(),
             end: 0,
+            created: 0,
             by: SmallVec::new(),
             is_only_here: true,
             is_shown: false,
@@ -391,6 +425,7 @@ mod tests {
                 notifier: &notifier,
                 meta: &meta,
                 members: members.iter().copied().map(ServerId).collect(),
+                absence: None,
                 overdue: Vec::new(),
                 now: stamp_of_ms(passed_ms),
                 absence_ms: 1_000,
@@ -414,7 +449,7 @@ mod tests {
         assert!(removes(&[1, 2], false, 500, 501));
         assert!(removes(&[1, 2], false, u64::MAX, 1_001));
         assert!(!removes(&[1, 2], true, 0, 1_000));
-        assert!(removes(&[1, 2], true, 0, 1_001));
+        assert!(!removes(&[1, 2], true, 0, 1_001), "no timeout ends it");
         assert!(removes(&[1], true, 500, 1), "it has no other member");
     }
 }

@@ -3,6 +3,7 @@
 use super::Worker;
 use crate::base::inbox::Ticket;
 use crate::commands::hand_over;
+use crate::instance::freshness::Service;
 use crate::instance::patience::{Patience, Stake};
 use crate::net::connection::{CLOSED_TIMEOUT, Connection, Hold, park};
 use crate::state::turn::QuorumView;
@@ -37,6 +38,7 @@ impl Worker {
                     |doubt| tenure.judge(doubt, session.writer.has_left, self.stalls.now_ms());
                 let needs_majority = session.awaited.majority_since_ms.is_some();
                 if self.server.paused().is_some()
+                    || self.server.instance.freshness.service() == Service::Delayed
                     || (needs_majority && self.turn.quorum.gate == Gate::Waiting)
                     || session.writer.doubt.map(judge) == Some(WriteVerdict::Wait)
                 {

@@ -4,6 +4,7 @@ use super::exposition::{Page, read, seconds};
 use crate::state::server::Server;
 use std::fmt::Result;
 use tandem_proto::status::audit::AuditStatus;
+use tandem_proto::status::sites::GroupLag;
 use tandem_proto::status::{LinkState, LinkStatus, ReceiverStatus};
 
 pub(super) fn write(server: &Server, page: &mut Page<'_>) -> Result {
@@ -24,6 +25,7 @@ pub(super) fn write(server: &Server, page: &mut Page<'_>) -> Result {
         return Ok(());
     };
     let (dialled, receivers) = links.status();
+    sites(server, page)?;
     pulled_links(&dialled, page)?;
     served_links(&receivers, page)?;
     audits(&receivers, page)?;
@@ -98,6 +100,30 @@ fn link_states(
         })
     });
     page.gauges(name, help, samples)
+}
+
+/// Writes the metrics of the other sites.
+fn sites(server: &Server, page: &mut Page<'_>) -> Result {
+    let instance = &server.instance;
+    let sample = |group: GroupLag| {
+        let labels = [("server_id", group.server_id.to_string())];
+        Some((labels, seconds(group.lag_ms?)))
+    };
+    page.gauges(
+        "tandem_site_lag_seconds",
+        "Age of the latest moment up to which this instance holds all writes of another group.",
+        instance.group_lags().into_iter().filter_map(sample),
+    )?;
+    page.gauge(
+        "tandem_returning",
+        "Whether clients get LOADING until this instance has caught up with the other sites.",
+        u32::from(instance.freshness.wait().is_some()),
+    )?;
+    page.gauge(
+        "tandem_site_lag_holds_writes",
+        "Whether max-site-lag delays or refuses writes.",
+        u32::from(server.site_hold.reason().is_some()),
+    )
 }
 
 /// Writes the metrics of links that this instance dials.

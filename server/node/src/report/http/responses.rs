@@ -146,6 +146,9 @@ fn readiness(subject: &Subject) -> Result<&'static str, String> {
     if let Some(reason) = instance.import.missing_data(&instance.store) {
         return Err(reason);
     }
+    if let Some(wait) = instance.freshness.wait() {
+        return Err(wait.to_string());
+    }
     match instance.meta().role {
         StoredRole::Waiting => Err("it waits for its role".to_owned()),
         StoredRole::Writer if instance.is_writable() => Ok("primary"),

@@ -7,7 +7,7 @@ use tandem_proto::status::{LinkKind, LinkState};
 
 /// Whether there are other groups.
 pub(super) fn are_declared(server: &Server) -> bool {
-    !server.instance.meta().peers.is_empty()
+    !server.instance.meta().peers.is_empty() || server.instance.catalog.is_in_use()
 }
 
 pub(super) fn about(server: &Server, out: &mut String) {
@@ -49,5 +49,22 @@ pub(super) fn about(server: &Server, out: &mut String) {
         if let Some(link) = link.filter(|link| !link.reason.is_empty()) {
             field(out, &format!("peer{at}_error"), &link.reason);
         }
+    }
+    about_sites(server, out);
+}
+
+fn about_sites(server: &Server, out: &mut String) {
+    for (at, group) in server.instance.group_lags().into_iter().enumerate() {
+        let lag = group
+            .lag_ms
+            .map_or_else(|| "-1".to_owned(), |it| it.to_string());
+        let text = format!("server_id={},lag_ms={lag}", group.server_id);
+        field(out, &format!("site{at}"), text);
+    }
+    if let Some(wait) = server.instance.freshness.wait() {
+        field(out, "returning", wait);
+    }
+    if let Some(reason) = server.site_hold.reason() {
+        field(out, "held_writes", reason);
     }
 }

@@ -158,6 +158,11 @@ macro_rules! generic_commands {
             "7.2.0" "O(1)"
             "numlocal numreplicas timeout"
             "Waits until this connection's writes are on disk, locally and on replicas.",
+        WaitSites "waitsites" 3 [] []
+            ServerQuery ShowsData []
+            "0.3.0" "O(1)"
+            "numsites timeout"
+            "Waits until other masters or clusters have this connection's writes.",
     } } };
 }
 pub(super) use generic_commands;

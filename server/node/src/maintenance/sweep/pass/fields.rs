@@ -3,6 +3,7 @@
 use super::{ExpiryPass, SweepResult};
 use crate::notify::keyspace_events::{Event, KeyEvent};
 use tandem_merge::draft::{DueField, Removal};
+use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{EffectWriter, Stamp};
 use tandem_store::StoreError;
 
@@ -13,14 +14,25 @@ impl ExpiryPass<'_> {
         key: &[u8],
         swept: &mut SweepResult,
     ) -> Result<(), StoreError> {
-        let confirmations = self.sweep_of(&self.database.commit()).confirmations();
+        let (confirmations, of_present) = {
+            let commit = self.database.commit();
+            let of_present = self.sweep_of_present(&commit);
+            let of_present = of_present.map(|(absence, sweep)| (absence, sweep.confirmations()));
+            (self.sweep_of(&commit).confirmations(), of_present)
+        };
+        let is_confirmed = |due: &DueField| match &of_present {
+            Some((absence, given)) if absence.has_missed(due.created, due.end) => {
+                given.cover(&due.expired())
+            }
+            _ => confirmations.cover(&due.expired()),
+        };
         let mut locked = self.database.lock_one(key, self.now)?;
         let mut effects = EffectWriter::default();
         let mut count = 0;
         let mut names = Vec::new();
         let fields = locked.read(|view| {
             let decide = |due: &DueField| {
-                let is_agreed = confirmations.cover(&due.expired()) || view.is_only_here(key, due);
+                let is_agreed = is_confirmed(due) || view.is_only_here(key, due);
                 self.removal_of(due, is_agreed)
             };
             let mut draft = view.draft();
@@ -64,15 +76,19 @@ impl ExpiryPass<'_> {
 
     /// Decides about a field. `is_agreed` tells that no other group can still extend it.
     fn removal_of(&self, due: &DueField, is_agreed: bool) -> Removal {
-        if self.is_passive {
-            return Removal::Postponed;
-        }
         // The other members go on confirming until they hear of the successor.
         let may_miss_writes = self.is_replaced && self.has_other_members();
-        if !may_miss_writes && !self.awaits_replica(due) && is_agreed {
-            return Removal::Confirmed;
-        }
-        if self.passed_ms(due.end) > self.absence_ms {
+        if self.is_passive || may_miss_writes {
+            Removal::Postponed
+        } else if !is_agreed {
+            let recent = self
+                .absence
+                .as_ref()
+                .map(|it| Removal::Recent(stamp_of_ms(it.ended_before_ms)));
+            recent.unwrap_or(Removal::Postponed)
+        } else if !self.awaits_replica(due) {
+            Removal::Confirmed
+        } else if self.passed_ms(due.end) > self.absence_ms {
             Removal::Forced
         } else {
             Removal::Postponed

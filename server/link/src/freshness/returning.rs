@@ -1,0 +1,232 @@
+//! Decides when an instance that has just started may serve clients. Other sites may have gone on without it.
+//!
+//! ```text
+//! Waiting ─ has caught up with a site that serves, or with all groups ─▶ Current
+//!  │   ▲                                                                    ▲
+//!  │   └─ becomes the primary ─┐                                            │
+//!  └─ no site answers in time ─▶ Unconfirmed, but serving ──────────────────┘
+//! ```
+//!
+//! A current instance stays so, which is why a failover within a running site does not wait. All times are uptimes.
+
+use super::report::{CURRENT_MS, Scope, Standing};
+use super::table::Table;
+use crate::clock::Now;
+use tandem_proto::ServerId;
+
+/// Silence after which a source no longer counts as reachable.
+const SILENCE_MS: u64 = 5_000;
+/// Longest wait for other sites while a replica of this instance serves, and so shows that this site was running.
+const RUNNING_SITE_MS: u64 = 2_000;
+
+/// A link over which this instance receives.
+#[derive(Debug, Clone, Copy)]
+pub struct Source {
+    /// The databases that it carries.
+    pub scope: Scope,
+    /// Time of its last message.
+    pub heard_ms: u64,
+    /// The last standing of the source. Until it has sent one, it may be serving.
+    pub standing: Option<Standing>,
+    /// Time up to which all is held that the source had while it was serving.
+    pub current_ms: Option<u64>,
+}
+
+impl Source {
+    fn is_caught_up(&self, now: Now) -> bool {
+        self.current_ms
+            .is_some_and(|it| now.since(it) <= CURRENT_MS)
+    }
+
+    /// Whether the source may serve newer data than this instance has, and is sending it.
+    fn is_ahead(&self, now: Now) -> bool {
+        let is_heard = now.since(self.heard_ms) <= SILENCE_MS;
+        let may_serve = self.standing.is_none_or(|it| it == Standing::Serving);
+        may_serve && is_heard && !self.is_caught_up(now)
+    }
+
+    /// Returns when this link, or one before it, was last catching up with a site that is known to serve.
+    fn busy_ms(&self, now: Now) -> Option<u64> {
+        match self.standing? {
+            Standing::Serving => self.is_ahead(now).then_some(now.uptime_ms),
+            Standing::Returning { busy_age_ms } => self.heard_ms.checked_sub(busy_age_ms?),
+        }
+    }
+}
+
+/// Other groups that write to some databases.
+#[derive(Debug, Clone)]
+pub struct Need {
+    /// The databases.
+    pub scope: Scope,
+    /// Server ids of the groups.
+    pub groups: Vec<ServerId>,
+}
+
+/// The state of the instance at one moment.
+#[derive(Debug, Clone, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent observations")]
+pub struct Evidence {
+    /// The writes of other groups that arrive here.
+    pub needs: Vec<Need>,
+    /// Its connected sources.
+    pub sources: Vec<Source>,
+    /// The longest wait for sites that do not answer; `None` for no limit. With 0, it waits for no site at all.
+    pub timeout_ms: Option<u64>,
+    /// Whether it has ever had a role. Until then, it may still be told of other sites.
+    pub has_role: bool,
+    /// Whether it accepts writes as the primary.
+    pub is_primary: bool,
+    /// Whether it has started without keys, and the first copy of a duplication is not complete.
+    pub is_unfilled: bool,
+    /// Whether it is a new master, and its first attempts to reach the others have failed.
+    pub is_first: bool,
+    /// Whether a replica of this instance serves clients.
+    pub has_serving_replica: bool,
+}
+
+/// What an instance waits for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Wait {
+    /// The first copy of a duplication.
+    Copy,
+    /// The writes that a serving site is sending.
+    Writes,
+    /// Any answer of another site.
+    Answer {
+        /// Time after which it serves anyway.
+        left_ms: Option<u64>,
+    },
+}
+
+impl std::fmt::Display for Wait {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Copy => {
+                "it has no data yet, and waits for the first copy of its duplication; to serve without it, pause or \
+                 remove the duplication"
+            }
+            Self::Writes => "it is receiving the writes that it has missed from another site",
+            Self::Answer { left_ms: Some(_) } => {
+                "it waits for another site, which may have newer data, until `return-timeout` has passed"
+            }
+            Self::Answer { left_ms: None } => {
+                "it waits for another site, which may have newer data; to serve without it, lower `return-timeout`"
+            }
+        })
+    }
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Waiting,
+    Unconfirmed,
+    Current,
+}
+
+/// The progress of a process towards serving clients.
+#[derive(Debug)]
+pub struct Return {
+    phase: Phase,
+    /// Start of the process, or its last promotion.
+    since_ms: u64,
+    /// When it, or an instance that it receives from, was last catching up with a site that serves.
+    busy_ms: Option<u64>,
+    was_primary: bool,
+}
+
+impl Return {
+    /// Begins with the start of the process.
+    pub fn new(now: Now) -> Self {
+        Self {
+            phase: Phase::Waiting,
+            since_ms: now.uptime_ms,
+            busy_ms: None,
+            was_primary: false,
+        }
+    }
+
+    /// Whether no later review can make the instance wait.
+    pub fn is_over(&self) -> bool {
+        self.phase == Phase::Current
+    }
+
+    /// Whether the instance serves although it has not heard from the other sites.
+    pub fn is_unconfirmed(&self) -> bool {
+        self.phase == Phase::Unconfirmed
+    }
+
+    /// Returns what the instance tells others about itself.
+    pub fn standing(&self, now: Now) -> Standing {
+        match self.phase {
+            Phase::Waiting => Standing::Returning {
+                busy_age_ms: self.busy_ms.map(|it| now.since(it)),
+            },
+            Phase::Unconfirmed | Phase::Current => Standing::Serving,
+        }
+    }
+
+    /// Returns what the instance waits for, or `None` if it may serve.
+    pub fn review(&mut self, evidence: &Evidence, table: &Table, now: Now) -> Option<Wait> {
+        if self.is_over() {
+            return None;
+        }
+        if evidence.is_primary && !self.was_primary {
+            self.phase = Phase::Waiting;
+            self.since_ms = now.uptime_ms;
+        }
+        self.was_primary = evidence.is_primary;
+        let is_behind = evidence.sources.iter().any(|it| it.is_ahead(now));
+        let of_sources = evidence.sources.iter().filter_map(|it| it.busy_ms(now));
+        self.busy_ms = self.busy_ms.max(of_sources.max());
+
+        let is_own_cluster = |it: &Source| it.scope == Scope::All && it.is_caught_up(now);
+        if evidence.is_unfilled && !evidence.sources.iter().any(is_own_cluster) {
+            return Some(Wait::Copy);
+        }
+        let is_met = |need: &Need| is_met(need, &evidence.sources, table, now);
+        if evidence.needs.is_empty() || (!is_behind && evidence.needs.iter().all(is_met)) {
+            if evidence.has_role {
+                self.phase = Phase::Current;
+            }
+            return None;
+        }
+        if self.is_unconfirmed() {
+            return None;
+        }
+        if is_behind && evidence.timeout_ms != Some(0) {
+            return Some(Wait::Writes);
+        }
+        let left_ms = self.left_ms(evidence, now);
+        if left_ms == Some(0) {
+            self.phase = Phase::Unconfirmed;
+            return None;
+        }
+        Some(Wait::Answer { left_ms })
+    }
+
+    /// Returns how much longer to wait for an answer.
+    fn left_ms(&self, evidence: &Evidence, now: Now) -> Option<u64> {
+        let timeout_ms = match evidence.timeout_ms {
+            Some(_) if evidence.is_first => 0,
+            Some(ms) if evidence.has_serving_replica => ms.min(RUNNING_SITE_MS),
+            None if evidence.has_serving_replica => RUNNING_SITE_MS,
+            timeout_ms => timeout_ms?,
+        };
+        let since_ms = self.since_ms.max(self.busy_ms.unwrap_or(0));
+        Some(timeout_ms.saturating_sub(now.since(since_ms)))
+    }
+}
+
+/// Whether the instance is as current as a site that serves, or has the writes of all groups.
+fn is_met(need: &Need, sources: &[Source], table: &Table, now: Now) -> bool {
+    let vouches = |source: &Source| source.scope.includes(need.scope) && source.is_caught_up(now);
+    let is_held = |group: &ServerId| {
+        let age_ms = table.age_ms(need.scope, *group, now);
+        age_ms.is_some_and(|it| it <= CURRENT_MS)
+    };
+    sources.iter().any(vouches) || need.groups.iter().all(is_held)
+}
+
+#[cfg(test)]
+mod tests;

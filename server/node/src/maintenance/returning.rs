@@ -1,0 +1,151 @@
+//! Keeps clients from an instance that has just started, until it has the writes of the other sites.
+//! [`tandem_link::freshness::Return`] decides.
+
+use crate::instance::Instance;
+use crate::instance::freshness::Service;
+use crate::instance::identity::StoredRole;
+use crate::replication::upstream::Upstream;
+use crate::state::server::Server;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tandem_link::freshness::{CURRENT_MS, Evidence, Need, Wait};
+use tandem_proto::status::LinkKind;
+use tokio::task::block_in_place;
+use tokio::time::sleep;
+
+/// Time for which commands wait before they get an error.
+const DELAY_MAX: Duration = Duration::from_secs(2);
+/// Interval between reviews while commands wait, and otherwise.
+const DELAYED_PERIOD: Duration = Duration::from_millis(5);
+const PERIOD: Duration = Duration::from_millis(50);
+
+/// The reviews of one process.
+pub(crate) struct Returning {
+    server: Arc<Server>,
+    /// Whether the instance had no keys at its start.
+    was_empty: bool,
+    /// Whether it had no records either.
+    is_new: bool,
+    /// Since when clients are kept out.
+    closed_at: Option<Instant>,
+}
+
+impl Returning {
+    /// Reads the data as it was recovered. Must be called before any link can change it.
+    pub(crate) fn new(server: &Arc<Server>) -> Self {
+        let store = &server.instance.store;
+        Self {
+            server: Arc::clone(server),
+            was_empty: store.selectable().all(|it| it.cells.keys() == 0),
+            is_new: store.opened().all(|it| it.commit().history.vv.is_empty()),
+            closed_at: None,
+        }
+    }
+
+    /// Makes the first decision, which must precede the first client, and continues in the background.
+    pub(crate) fn start(mut self) {
+        self.review();
+        let server = Arc::clone(&self.server);
+        server.spawn(async move {
+            while !self.server.instance.freshness.has_returned() {
+                let is_delayed = self.server.instance.freshness.service() == Service::Delayed;
+                sleep(if is_delayed { DELAYED_PERIOD } else { PERIOD }).await;
+                block_in_place(|| self.review());
+            }
+        });
+    }
+
+    fn review(&mut self) {
+        let instance = &self.server.instance;
+        let freshness = &instance.freshness;
+        let wait = freshness.review(&self.evidence());
+        // A hub has no clients. It only tells its members that it is not current.
+        let wait = wait.filter(|_| !instance.config.read().hub);
+        if wait.is_none() && self.closed_at.is_some() {
+            // A database that has got another writer must be closed before the first client arrives. A failure of the
+            // disk is reported elsewhere.
+            drop(instance.refresh_catalog());
+        }
+        let service = self.note(wait);
+        let freshness = &self.server.instance.freshness;
+        if freshness.set_service(service) != service {
+            if let Some(wait) = wait.filter(|_| service == Service::Refused) {
+                tracing::warn!(reason = %wait, "answering clients with LOADING");
+            }
+            self.server.wake_workers();
+        }
+    }
+
+    /// Returns the treatment of clients, and logs the end of a wait.
+    fn note(&mut self, wait: Option<Wait>) -> Service {
+        if wait.is_some() {
+            let closed_at = self.closed_at.get_or_insert_with(Instant::now);
+            return if closed_at.elapsed() < DELAY_MAX {
+                Service::Delayed
+            } else {
+                Service::Refused
+            };
+        }
+        if let Some(closed_at) = self.closed_at.take() {
+            let elapsed_ms = closed_at.elapsed().as_millis() as u64;
+            if self.server.instance.freshness.is_unconfirmed() {
+                tracing::warn!(
+                    elapsed_ms,
+                    "serving clients, although no other site has answered"
+                );
+            } else {
+                tracing::info!(
+                    elapsed_ms,
+                    "caught up with the other sites, serving clients"
+                );
+            }
+        }
+        Service::Open
+    }
+
+    fn evidence(&self) -> Evidence {
+        let instance = &self.server.instance;
+        let freshness = &instance.freshness;
+        // Read first: an operator announces a copy before it assigns a role.
+        let has_role = instance.meta().role != StoredRole::Waiting;
+        let catalog = instance.catalog.known();
+        if !self.was_empty || !catalog.databases().is_empty() {
+            freshness.announce_copy(false);
+        }
+        let awaits_copy = freshness.is_copy_announced() || catalog.awaits_copy();
+        let timeout = instance.config.read().return_timeout;
+        let need = |(scope, groups)| Need { scope, groups };
+        let mut evidence = Evidence {
+            needs: instance.other_writers().into_iter().map(need).collect(),
+            timeout_ms: timeout.map(|it| it.as_millis() as u64),
+            has_role,
+            is_primary: instance.is_writable(),
+            is_unfilled: self.was_empty && awaits_copy && !has_moved_partition(instance),
+            has_serving_replica: freshness.has_serving_replica(CURRENT_MS),
+            ..Evidence::default()
+        };
+        if let Some(links) = self.server.links() {
+            let sources = links.shared.sources.lock().all();
+            evidence.sources = sources.iter().map(|it| it.as_source()).collect();
+            let dials = links.shared.dials.lock().clone();
+            evidence.is_first =
+                self.is_new && !dials.is_empty() && dials.iter().all(|it| is_unanswered(it));
+        }
+        evidence
+    }
+}
+
+/// Whether the link to another master has failed without ever having worked.
+fn is_unanswered(link: &Upstream) -> bool {
+    let status = link.status();
+    status.kind == LinkKind::Peer && status.last_contact_ms.is_none() && !status.reason.is_empty()
+}
+
+/// Whether a partition has moved here. The data of its cluster is then older than this instance.
+fn has_moved_partition(instance: &Instance) -> bool {
+    let Some(layout) = instance.shards.layout() else {
+        return false;
+    };
+    let mut stays = (0..instance.store.count()).filter_map(|it| layout.stay(it));
+    stays.any(|it| it.is_served && it.moves > 0)
+}

@@ -1,0 +1,115 @@
+//! Applies `max-site-lag`: delays or refuses writes while another site is too far behind.
+
+use crate::base::machine::uptime_ms;
+use crate::state::pause::Paused;
+use crate::state::pause_guard::PauseGuard;
+use crate::state::server::Server;
+use crate::state::sites::{Site, SiteName};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_config::OnAbsentSite;
+use tandem_link::freshness::{Admission, Limit, Unconfirmed};
+use tandem_merge::{Dot, Origin};
+use tokio::time::sleep;
+
+/// Interval between decisions, and between looks at the setting while it is off.
+const PERIOD: Duration = Duration::from_millis(20);
+const IDLE_PERIOD: Duration = Duration::from_millis(250);
+
+/// The last local write to each database.
+type Position = Vec<(u32, Dot)>;
+
+/// The writes of one origin that each site has not confirmed.
+#[derive(Default)]
+struct Backlogs {
+    origin: Option<Origin>,
+    by_site: BTreeMap<SiteName, Unconfirmed<Position>>,
+}
+
+/// Runs until the server stops.
+pub(crate) async fn run(server: Arc<Server>) {
+    let mut backlogs = Backlogs::default();
+    let mut pause = None;
+    loop {
+        let limit = limit_of(&server);
+        let origin = limit.and(server.instance.current_origin());
+        if origin != backlogs.origin {
+            backlogs.by_site.clear();
+            backlogs.origin = origin;
+        }
+        let limit = limit.filter(|_| origin.is_some());
+        let strictest = limit.and_then(|limit| backlogs.review(&server, limit));
+        let admission = strictest.as_ref().map_or(Admission::Open, |it| it.0);
+        let reason = strictest.map(|(admission, site)| explain(admission, &site));
+        server
+            .site_hold
+            .set(reason, admission == Admission::Refused);
+        if admission == Admission::Delayed {
+            pause.get_or_insert_with(|| PauseGuard::new(Arc::clone(&server), Paused::Writes));
+        } else {
+            pause = None;
+        }
+        sleep(if limit.is_some() { PERIOD } else { IDLE_PERIOD }).await;
+    }
+}
+
+fn limit_of(server: &Server) -> Option<Limit> {
+    let config = server.instance.config.read();
+    let lag = config.max_site_lag.filter(|_| !config.hub)?;
+    Some(Limit {
+        lag_ms: lag.as_millis() as u64,
+        includes_absent: config.on_absent_site == OnAbsentSite::Stop,
+    })
+}
+
+fn explain(admission: Admission, site: &SiteName) -> String {
+    if admission == Admission::Refused {
+        format!(
+            "{site} is absent, and lacks writes older than `max-site-lag`; to write without it, set \
+             `on-absent-site continue`"
+        )
+    } else {
+        format!("writers are slowed, because {site} is close to `max-site-lag`")
+    }
+}
+
+impl Backlogs {
+    /// Returns the strictest decision and its site, unless all are open.
+    fn review(&mut self, server: &Server, limit: Limit) -> Option<(Admission, SiteName)> {
+        let sites = server.sites();
+        let last_writes = last_writes(server);
+        self.by_site
+            .retain(|name, _| sites.iter().any(|it| it.name == *name));
+        let decide = |site: Site| {
+            let now_ms = uptime_ms();
+            let shared = || {
+                last_writes
+                    .iter()
+                    .filter(|(database, _)| site.shares(*database))
+            };
+            let count = shared().map(|(_, dot)| dot.sequence).sum();
+            let has_reached = |position: &Position| {
+                let mut served = position.iter().filter(|it| !server.is_elsewhere(it.0));
+                served.all(|(database, dot)| site.holds(server, *database, *dot))
+            };
+            let backlog = self.by_site.entry(site.name.clone()).or_default();
+            backlog.sample(count, || shared().copied().collect(), now_ms);
+            backlog.confirm(has_reached, now_ms);
+            (backlog.admit(limit, site.is_present, now_ms), site.name)
+        };
+        let decisions = sites.into_iter().map(decide);
+        decisions.filter(|it| it.0 != Admission::Open).max()
+    }
+}
+
+fn last_writes(server: &Server) -> Position {
+    let databases = server.instance.store.selectable();
+    let last = databases.filter_map(|database| {
+        let commit = database.commit();
+        let origin = commit.own()?;
+        let sequence = commit.history.vv.high(origin);
+        (sequence > 0).then_some((database.number, Dot { origin, sequence }))
+    });
+    last.collect()
+}
