@@ -2,6 +2,7 @@
 
 mod copy;
 mod external;
+mod rebuilt;
 mod restored;
 mod sharded;
 mod soak;

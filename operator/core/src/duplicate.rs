@@ -8,10 +8,12 @@ use std::time::Duration;
 use tandem_api::instances::GatewayStatus;
 use tandem_plan::duplication::{DuplicationStep, Outcome, Planner};
 use tandem_plan::fleet::Fleet;
+use tandem_plan::observed::InstanceObservation;
 use tandem_plan::outcome::GroupPlan;
 use tandem_plan::{Address, Observed};
 use tandem_proto::{Code, Refusal};
 use tokio::sync::oneshot::{self, error::TryRecvError};
+use tokio::task::JoinSet;
 
 use crate::error::chain;
 use crate::instance_client::{Access, COMMAND_TIMEOUT, Error, Failure, InstanceClient};
@@ -30,6 +32,8 @@ pub(crate) struct Duplicator {
     running: Option<oneshot::Receiver<Vec<Outcome>>>,
     /// The error of the runtime that was announced last.
     error: Option<String>,
+    /// Commands that end the wait of an instance for a duplication.
+    releases: JoinSet<()>,
 }
 
 impl Duplicator {
@@ -85,6 +89,7 @@ impl Duplicator {
                 }
             });
         }
+        self.end_needless_waits(runtime.as_ref(), observed);
         let reported = runtime.report_duplications(plan.reports, announcer);
         let exposed = runtime.expose(plan.ingress).await;
         let error = reported.and(exposed).err().map(|error| chain(&error));
@@ -93,6 +98,23 @@ impl Duplicator {
         }
         self.error = error;
         plan.summary
+    }
+
+    /// Lets the instances serve that wait for a duplication which was removed or paused before they got it.
+    fn end_needless_waits(&mut self, runtime: &impl Runtime, observed: &Observed) {
+        while self.releases.try_join_next().is_some() {}
+        let awaits = |seen: &&InstanceObservation| {
+            let sites = seen.last_status().and_then(|it| it.sites.as_ref());
+            sites.is_some_and(|it| it.awaits_duplication)
+        };
+        let mut waiting = observed.instances.values().filter(awaits).peekable();
+        if waiting.peek().is_none() || !self.releases.is_empty() || runtime.is_filled_remotely() {
+            return;
+        }
+        for seen in waiting {
+            self.releases
+                .spawn(release(seen.address.clone(), runtime.access()));
+        }
     }
 }
 
@@ -126,6 +148,17 @@ async fn send(
         outcomes.extend(batch.iter().map(|step| (step.clone(), answer.clone())));
     }
     outcomes
+}
+
+async fn release(address: Address, access: Access) {
+    let sent = match InstanceClient::connect_with_any(&address, &access, COMMAND_TIMEOUT).await {
+        Ok(mut client) => client.await_duplication(false).await,
+        Err(error) => Err(error),
+    };
+    if let Err(error) = sent {
+        tracing::debug!(%address, error = %chain(&error), "failed to end the wait for a duplication");
+    }
+    tokio::time::sleep(SETTLE_DELAY).await;
 }
 
 /// Returns the gateway's refusal. Any other failure becomes a refusal without a code.

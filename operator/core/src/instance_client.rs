@@ -360,6 +360,17 @@ impl InstanceClient {
         self.run(AdminCommand::LateWrites(is_on)).await
     }
 
+    /// Sends [`AdminCommand::Await`]. Releases up to 0.2.0 refuse it, which is no error.
+    pub async fn await_duplication(&mut self, is_on: bool) -> Result<(), Error> {
+        match self.run(AdminCommand::Await(is_on)).await {
+            Err(Error::Command {
+                source: Failure::Refused(_),
+                ..
+            }) => Ok(()),
+            outcome => outcome,
+        }
+    }
+
     /// Sends [`AdminCommand::Instances`].
     pub async fn instances(&mut self, ids: &[InstanceId]) -> Result<(), Error> {
         self.run(AdminCommand::Instances(ids.to_vec())).await

@@ -180,6 +180,9 @@ pub trait Runtime: Send + Sync + 'static {
     /// Returns the duplications that are declared for the resource, without waiting.
     fn duplications(&self) -> Declared;
 
+    /// Whether a duplication fills the resource, or the sharded cluster that it belongs to.
+    fn is_filled_remotely(&self) -> bool;
+
     /// Stores the status of each `Duplication`. A runtime without events for objects sends them to `announcer`.
     fn report_duplications(
         &self,

@@ -22,7 +22,7 @@ mod summary;
 mod wanted;
 mod writer;
 
-pub use declared::Declared;
+pub use declared::{Declared, fills};
 pub use invitation::{Invitation, SharedKey, check_cluster_name};
 pub use plan::{DuplicationPlan, Ingress, Planner};
 pub use status::Report;

@@ -28,7 +28,8 @@ pub enum FailoverKind {
 pub struct Loss {
     /// Records that the old primary was seen to hold and the new one was not.
     pub known_missing_records: u64,
-    /// Milliseconds between the last answer of the old primary and its failure. Writes of this period are unknown.
+    /// Milliseconds before the failure from which writes may be missing: the time since the last answer of the old
+    /// primary, or the lag of the new one.
     pub unseen_ms: u64,
 }
 

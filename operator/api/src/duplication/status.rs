@@ -23,7 +23,7 @@ pub struct DuplicationStatus {
     /// The cluster that accepts writes, or `Any`. A list if the databases differ.
     #[serde(default)]
     pub writer: String,
-    /// Age of the oldest write that the other cluster lacks, in seconds.
+    /// Seconds by which either cluster is behind the other.
     #[serde(default)]
     pub lag_seconds: u64,
     /// State of every database.
@@ -56,7 +56,7 @@ pub struct DatabaseStatus {
     pub confirmed: Option<u64>,
     /// Number of records that the other cluster lacks.
     pub pending: u64,
-    /// Age of the oldest write that the other cluster lacks, in seconds.
+    /// Seconds by which either cluster is behind the other.
     pub lag_seconds: u64,
     /// The cluster that accepts writes, or `Any`.
     pub writer: String,

@@ -216,7 +216,17 @@ impl<R: Runtime> StepTask<R> {
         let mut client = self
             .client(self.step.instance(), timeout + PROMOTION_MARGIN)
             .await?;
+        self.announce_copy(&mut client).await?;
         Ok(client.promote(command).await?)
+    }
+
+    /// Tells an instance that is about to get a role that a duplication fills its resource. The duplication can only be
+    /// added afterwards, and an empty instance must serve no client meanwhile.
+    async fn announce_copy(&self, client: &mut InstanceClient) -> Result<(), StepError> {
+        if self.runtime.is_filled_remotely() {
+            client.await_duplication(true).await?;
+        }
+        Ok(())
     }
 
     async fn take_rw(
@@ -337,6 +347,7 @@ impl<R: Runtime> StepTask<R> {
     ) -> Result<(), StepError> {
         let primary = self.address(primary)?;
         let mut client = self.client(instance, FOLLOW_TIMEOUT).await?;
+        self.announce_copy(&mut client).await?;
         client.follow(epoch, &primary).await?;
         // A client that stays connected would only get errors. An older release does not know the command.
         if matches!(self.step, Step::Fence { .. })

@@ -446,6 +446,9 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     status.drained_ms = status.drained_ms.map(|drained_ms| drained_ms.min(1));
     status.databases.clear();
     status.conflicts = None;
+    if let Some(sites) = &mut status.sites {
+        (sites.groups, sites.held_writes) = Default::default();
+    }
     if let Some(quorum) = &mut status.quorum {
         quorum.unheard_ms = 0;
     }
@@ -466,7 +469,7 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     for one in clusters.flat_map(|cluster| &mut cluster.duplications) {
         (one.pending, one.incoming, one.lag_ms, one.log_bytes) = (0, 0, 0, 0);
         (one.confirmed, one.traffic) = Default::default();
-        one.transfer = None;
+        (one.transfer, one.incoming_lag_ms) = (None, None);
     }
     for reservation in &mut status.reservations {
         reservation.log_bytes = 0;

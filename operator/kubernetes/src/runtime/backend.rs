@@ -438,6 +438,10 @@ impl Runtime for KubernetesRuntime {
             .declared(&self.world, &desired, &self.changed)
     }
 
+    fn is_filled_remotely(&self) -> bool {
+        self.world.duplications.fill(&self.desired())
+    }
+
     fn report_duplications(&self, reports: Vec<Report>, _: &Announcer) -> Result<(), Error> {
         for report in reports {
             self.world

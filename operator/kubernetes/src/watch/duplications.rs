@@ -8,7 +8,7 @@ use tandem_api::Duplication;
 use tandem_api::duplication::Source;
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::view::Announcer;
-use tandem_plan::duplication::{Declared, Report};
+use tandem_plan::duplication::{Declared, Report, fills};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -109,6 +109,18 @@ impl Duplications {
         if !listed.contains(&namespace) {
             listed.push(namespace);
         }
+    }
+
+    /// Whether an object fills this resource, or the sharded cluster that it belongs to.
+    pub(crate) fn fill(&self, desired: &Desired) -> bool {
+        let cluster = desired.cluster().map(Source::sharded);
+        let inner = self.0.lock();
+        let all = inner.objects.get(&desired.key.namespace).into_iter();
+        all.flat_map(BTreeMap::values).any(|watched| {
+            let spec = &watched.latest.borrow().spec;
+            let is_own = spec.source.kind == desired.kind && spec.source.name == desired.key.name;
+            (is_own || cluster.as_ref() == Some(&spec.source)) && fills(spec)
+        })
     }
 
     /// Returns the objects whose gateway is in this resource, without their invitations.

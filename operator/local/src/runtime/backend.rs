@@ -180,6 +180,11 @@ impl ProcessRuntime {
         Ok(added)
     }
 
+    /// Notes the duplications of a sharded cluster, which its first shard maintains.
+    pub fn note_duplications(&self, declared: &Declared) {
+        self.remotes.note(declared);
+    }
+
     /// Replaces the declared duplications.
     pub fn declare(&self, declared: Declared) {
         self.remotes.declare(declared);
@@ -382,6 +387,10 @@ impl Runtime for ProcessRuntime {
 
     fn duplications(&self) -> Declared {
         self.remotes.declared()
+    }
+
+    fn is_filled_remotely(&self) -> bool {
+        self.remotes.is_filled()
     }
 
     fn report_duplications(

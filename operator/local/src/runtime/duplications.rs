@@ -1,6 +1,7 @@
 //! Duplications of a local runtime: their status in a file, and a port that leads to the gateway.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kube::ResourceExt as _;
 use parking_lot::Mutex;
@@ -30,6 +31,8 @@ pub fn read_duplications(layout: &Layout) -> DuplicationStatuses {
 #[derive(Debug)]
 pub(crate) struct Remotes {
     declared: Mutex<Declared>,
+    /// Whether one of them, or one that the first shard maintains, fills the resource.
+    is_filled: AtomicBool,
     statuses: Mutex<DuplicationStatuses>,
     proxy: tokio::sync::Mutex<Option<Proxy>>,
 }
@@ -38,13 +41,24 @@ impl Remotes {
     pub(crate) fn open(layout: &Layout) -> Self {
         Self {
             declared: Mutex::default(),
+            is_filled: AtomicBool::default(),
             statuses: Mutex::new(read_duplications(layout)),
             proxy: tokio::sync::Mutex::default(),
         }
     }
 
     pub(crate) fn declare(&self, declared: Declared) {
+        self.note(&declared);
         *self.declared.lock() = declared;
+    }
+
+    /// Notes the duplications of the cluster, without maintaining them.
+    pub(crate) fn note(&self, declared: &Declared) {
+        self.is_filled.store(declared.fills(), Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_filled(&self) -> bool {
+        self.is_filled.load(Ordering::Relaxed)
     }
 
     pub(crate) fn declared(&self) -> Declared {

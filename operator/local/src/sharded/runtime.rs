@@ -97,7 +97,11 @@ impl<K: Kind> Shards<K> {
 
     /// Replaces the declared duplications, which the first shard maintains.
     pub(super) fn declare(&self, declared: Declared) {
-        if let Some(first) = self.running.lock().get(&0) {
+        let running = self.running.lock();
+        for shard in running.values() {
+            shard.resource.runtime.note_duplications(&declared);
+        }
+        if let Some(first) = running.get(&0) {
             first.resource.runtime.declare(declared);
         }
     }
@@ -151,6 +155,7 @@ impl<K: Kind> Shards<K> {
         };
         let (fleet, stored) = (valid.clone(), to_json(&object)?);
         let (runtime, opened) = ProcessRuntime::open(root, fleet, stored, &options).await?;
+        runtime.note_duplications(&setting.declared);
         if number == 0 {
             // A first plan without the objects would discard their status, which remembers the writer.
             runtime.declare(setting.declared.clone());

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tandem_api::Duplication;
+use tandem_api::duplication::{Direction, DuplicationSpec, State};
 
 use super::invitation::Invitation;
 
@@ -15,4 +16,16 @@ pub struct Declared {
     pub is_complete: bool,
     /// Contents of Secrets by name, or why they are invalid. Secrets that do not exist are absent.
     pub invitations: BTreeMap<String, Result<Invitation, String>>,
+}
+
+impl Declared {
+    /// Whether any of the duplications [`fills`] its resource.
+    pub fn fills(&self) -> bool {
+        self.objects.iter().any(|it| fills(&it.spec))
+    }
+}
+
+/// Whether a duplication brings the data of the other cluster to an empty resource.
+pub fn fills(spec: &DuplicationSpec) -> bool {
+    spec.direction != Direction::Out && spec.state == State::Log
 }

@@ -13,6 +13,9 @@ use super::wanted::{Problem, Wanted};
 use super::writer;
 use crate::events::{Event, Reason};
 
+/// Age up to which the writes of another cluster count as current. Its reports take that long to cross both clusters.
+const INCOMING_LAG_MS_MIN: u64 = 5_000;
+
 /// New status and events of one `Duplication`.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Report {
@@ -30,6 +33,22 @@ pub struct Report {
 pub(super) fn phase(found: &RemoteView<'_>) -> Phase {
     let phases = found.duplications.iter().map(|one| one.phase);
     phases.min().unwrap_or_default()
+}
+
+/// Returns the lag of a database in the direction in which it is larger.
+pub(super) fn lag_ms(found: &server::DuplicationStatus) -> u64 {
+    let incoming_ms = found.incoming_lag_ms.filter(|it| *it > INCOMING_LAG_MS_MIN);
+    found.lag_ms.max(incoming_ms.unwrap_or(0))
+}
+
+/// Says from when writes of the other cluster are missing here.
+fn missing_writes(found: &RemoteView<'_>, name: &str, now_ms: u64) -> Option<String> {
+    let all = found.duplications.iter();
+    let lag_ms = all.filter_map(|one| one.incoming_lag_ms).max()?;
+    let since = rfc3339(now_ms.saturating_sub(lag_ms));
+    Some(format!(
+        "writes that {name} has accepted since {since} are missing here until it returns"
+    ))
 }
 
 /// Returns the writers of all databases.
@@ -127,7 +146,7 @@ pub(super) fn database(
         // A new gateway may not know the latest confirmation yet.
         confirmed: found.confirmed.max(previous.confirmed),
         pending: found.pending,
-        lag_seconds: found.lag_ms / 1000,
+        lag_seconds: lag_ms(found) / 1000,
         writer: writer::name(&found.writer).into(),
         ..previous
     }
@@ -177,8 +196,13 @@ impl Report {
         let settled = ("Settled", format!("The writer is {current}"));
         if !is_switching {
             if !self.status.writer.is_empty() && self.status.writer != current {
-                self.events
-                    .push(Event::new(Reason::WriterChanged, &settled.1));
+                let lost = found.remote.filter(|it| !it.is_connected);
+                let missing = lost.and_then(|it| missing_writes(found, &it.name, now_ms));
+                let message = match missing {
+                    Some(missing) => format!("{}; {missing}", settled.1),
+                    None => settled.1.clone(),
+                };
+                self.events.push(Event::new(Reason::WriterChanged, message));
             }
             self.status.writer.clone_from(&current);
         }

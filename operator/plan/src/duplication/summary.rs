@@ -5,7 +5,7 @@ use tandem_api::{Condition, ConditionStatus, FleetStatus};
 use tandem_proto::status::duplication::Phase;
 
 use super::gateway::RemoteView;
-use super::status::{phase, writers};
+use super::status::{lag_ms, phase, writers};
 use super::wanted::Problem;
 use crate::fleet::LAGGING_MS;
 
@@ -22,7 +22,7 @@ pub(super) fn remote(
     problem: Option<Problem>,
 ) -> RemoteSummary {
     let all = || found.duplications.iter();
-    let lag_ms = all().map(|one| one.lag_ms).max().unwrap_or(0);
+    let lag_ms = all().map(|one| lag_ms(one)).max().unwrap_or(0);
     let state = match problem.as_ref().map(|problem| problem.0) {
         None if lag_ms >= LAGGING_MS => "Lagging",
         None => "Active",

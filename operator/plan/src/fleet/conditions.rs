@@ -208,6 +208,9 @@ fn why_not_writable(input: &StatusInput<'_>, state: &GroupState<'_>) -> Option<S
         ));
     }
     let status = input.observed.fresh_status(primary, &input.fleet.timing)?;
+    if let Some(wait) = status.returning() {
+        return Some(format!("{primary} is not current: {wait}."));
+    }
     let why = status.not_writable_reason.as_deref().unwrap_or_default();
     let why = why.trim_end_matches('.');
     (!accepts_writes(status)).then(|| format!("{primary} refuses writes: {why}."))

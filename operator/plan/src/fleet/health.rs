@@ -95,6 +95,9 @@ fn instance_problem(
     {
         return Some(format!("is busy: {busy}"));
     }
+    if let Some(wait) = seen.last_status().and_then(|it| it.returning()) {
+        return Some(format!("is not current: {wait}"));
+    }
     if seen.placement.ready == Some(false) {
         return Some("is not ready".into());
     }

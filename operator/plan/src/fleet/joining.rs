@@ -1,4 +1,4 @@
-//! Keeps clients away from a new master until it has received the data of the others.
+//! Keeps clients away from a new or returning master until it has received the data of the others.
 
 use tandem_proto::Epoch;
 use tandem_proto::status::{InstanceStatus, LinkState};
@@ -28,6 +28,23 @@ pub(super) fn hold_back_clients(fleet: &Fleet, groups: &mut [GroupState<'_>], ob
         .collect();
     for (group, has_joined) in groups.iter_mut().zip(has_joined) {
         group.takes_clients = has_joined;
+    }
+    pass_over_returning(fleet, groups, observed);
+}
+
+/// Clears `takes_clients` of the members whose primary answers `LOADING`, if another one serves. Otherwise the Services
+/// stay, so that clients see the reason and need no new route afterwards.
+fn pass_over_returning(fleet: &Fleet, groups: &mut [GroupState<'_>], observed: &Observed) {
+    let is_returning = |group: &GroupState<'_>| {
+        let status = observed.fresh_status(group.decision.state.serving()?, &fleet.timing)?;
+        Some(status.returning().is_some())
+    };
+    let serves = |group: &GroupState<'_>| group.takes_clients && is_returning(group) == Some(false);
+    if !groups.iter().any(serves) {
+        return;
+    }
+    for group in groups {
+        group.takes_clients &= is_returning(group) != Some(true);
     }
 }
 

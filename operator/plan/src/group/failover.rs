@@ -2,8 +2,8 @@
 
 use tandem_api::InstanceName;
 use tandem_proto::Epoch;
-use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::quorum::Charter;
+use tandem_proto::status::{InstanceStatus, LinkKind};
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
 use super::roll::Roll;
@@ -261,7 +261,9 @@ pub(super) fn failover_start(
             Some(_) => Loss::default(),
             None => Loss {
                 known_missing_records: vacancy.old.as_ref().map_or(0, missing),
-                unseen_ms: answer_age_ms.saturating_sub(ended_ms_ago.unwrap_or(0)),
+                unseen_ms: answer_age_ms
+                    .saturating_sub(ended_ms_ago.unwrap_or(0))
+                    .max(held_ms_ago(&new.instance, observed).saturating_sub(lost_ms_ago)),
             },
         },
         old: vacancy.old,
@@ -275,6 +277,19 @@ pub(super) fn failover_start(
         lost_ms_ago,
         outage_ms: None,
     }
+}
+
+/// Returns the age of the latest moment up to which a replica is known to hold all writes of its primary.
+fn held_ms_ago(replica: &InstanceName, observed: &Observed) -> u64 {
+    let seen = observed.instances.get(replica);
+    let Some(answer) = seen.and_then(|it| it.answer.as_ref()) else {
+        return 0;
+    };
+    let links = answer.status.links.iter();
+    let lags = links
+        .filter(|it| it.kind == LinkKind::Replica)
+        .map(|it| it.lag_ms);
+    lags.max().unwrap_or(0)
 }
 
 /// Returns the state from which the next claim of a group is derived.

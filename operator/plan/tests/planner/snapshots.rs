@@ -28,6 +28,7 @@ mod promotion_timeout;
 mod redundancy;
 mod repair;
 mod resync;
+mod returning;
 mod rw;
 mod single;
 mod voters;

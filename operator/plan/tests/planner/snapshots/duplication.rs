@@ -192,6 +192,16 @@ fn the_cluster_is_named_first_and_a_refusal_shows_in_the_status() {
 }
 
 #[test]
+fn the_lag_is_that_of_the_cluster_that_is_further_behind() {
+    let mut world = World::streaming();
+    for (incoming_ms, seconds) in [(2_000, 0), (18_000, 18)] {
+        world.database().incoming_lag_ms = Some(incoming_ms);
+        world.after(1);
+        assert_eq!(world.last.reports[0].status.lag_seconds, seconds);
+    }
+}
+
+#[test]
 fn a_changed_fail_mode_reaches_the_gateway() {
     let mut world = World::streaming();
     world.object().spec.fail_mode = tandem_api::duplication::FailMode::Skip;
