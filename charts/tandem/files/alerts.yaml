@@ -90,6 +90,16 @@ groups:
           summary: 'an instance of {{ $labels.namespace }}/{{ $labels.resource }} is far behind'
           description: 'The replication lag is {{ $value }} records. If the primary failed now, recent writes could be missing until its volume is back.'
           runbook_url: 'RUNBOOKS#tandemlaghigh'
+      - alert: TandemSiteBehind
+        expr: >-
+          max by (namespace, pod, server_id) (tandem_site_lag_seconds) > 60
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} is more than a minute behind the master with server id {{ $labels.server_id }}'
+          description: 'If that site were lost now, its writes of the last {{ $value }} seconds could be missing.'
+          runbook_url: 'RUNBOOKS#tandemsitebehind'
       - alert: TandemResyncs
         expr: >-
           sum by (namespace, pod) (increase(tandem_refills_total[1h])) > 2

@@ -165,6 +165,13 @@
   silent: 4m
   fires: 5m
   labels: '{namespace="shop", pod="bad", remote="west"}'
+- alert: TandemSiteBehind
+  series:
+    'tandem_site_lag_seconds{namespace="shop", pod="bad", server_id="2"}': 61x30
+    'tandem_site_lag_seconds{namespace="shop", pod="good", server_id="2"}': 60x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad", server_id="2"}'
 - alert: TandemDuplicationLagging
   series:
     'tandem_duplication_lag_seconds{namespace="shop", pod="bad", remote="west"}': 61x30
