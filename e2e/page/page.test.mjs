@@ -142,6 +142,7 @@ test("the tutorial shows the loser of a conflict, and keys and values stay text"
   }
 
   await sees("#conflicts article", /"colour".*later-value.*Lost: "red".*Won: "blue"/);
+  await sees("#conflicts article", /Lost: "red".*dm-a, epoch.*Won: "blue".*dm-b, epoch/);
   await sees("#conflicts article", `${odd} ${odd}`);
   await sees("#conflicts article", `Lost: ${odd}`);
   assert.equal(await page.locator("#conflicts img").count(), 0);

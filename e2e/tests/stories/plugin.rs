@@ -173,9 +173,9 @@ fn the_conflicts_of_a_real_pair_are_listed_once_and_as_text() -> Result<()> {
             .join(" ")
     };
     let wanted = [
-        "DB KEY FIELD LOST ON WON ON RULE",
-        r#"0 "h" "\t\"" "lost\x07" 1/1 "won\xe2\x80\xae" 2/1 later-value"#,
-        r#"0 "k\x1b[2J\r\n\x00" - "lost\x07" 1/1 "won\xe2\x80\xae" 2/1 later-value"#,
+        "DB KEY FIELD LOST ON WON ON RULE COUNT",
+        r#"0 "h" "\t\"" "lost\x07" 1/1 "won\xe2\x80\xae" 2/1 later-value 1"#,
+        r#"0 "k\x1b[2J\r\n\x00" - "lost\x07" 1/1 "won\xe2\x80\xae" 2/1 later-value 1"#,
     ];
     ensure!(table.lines().map(without_time).eq(wanted), "{table}");
 

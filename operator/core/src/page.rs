@@ -102,8 +102,8 @@ impl Page {
         if self.faults.is_none() || !self.is_loopback {
             return None;
         }
-        let journals = self.board.conflicts(path.strip_prefix(CONFLICTS_PATH)?)?;
-        let listing = journals.latest().await;
+        let (journals, masters) = self.board.conflicts(path.strip_prefix(CONFLICTS_PATH)?)?;
+        let listing = journals.latest(&masters).await;
         Some(content("application/json", json!(listing).to_string()))
     }
 

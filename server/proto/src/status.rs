@@ -149,7 +149,7 @@ pub struct InstanceStatus {
     pub conflicts: Option<ConflictsStatus>,
 }
 
-/// The counts of a journal of conflicts: `total = kept + dropped`.
+/// The counts of a journal of conflicts: `total = kept + folded + dropped`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConflictsStatus {
     /// Number of overruled writes that the instance knows of.
@@ -158,6 +158,13 @@ pub struct ConflictsStatus {
     pub kept: u64,
     /// Number of overruled writes for which the journal has no entry, because of its limits.
     pub dropped: u64,
+}
+
+impl ConflictsStatus {
+    /// Returns the number of overruled writes that are counted in the entry of a later one.
+    pub fn folded(&self) -> u64 {
+        self.total.saturating_sub(self.kept + self.dropped)
+    }
 }
 
 /// Space of the file system under the data directory.

@@ -8,7 +8,9 @@
 //!
 //! It is no part of the replicated data, and none of its failures affects that data.
 
+mod entries;
 mod entry;
+mod exchange;
 mod file;
 mod journal;
 mod ring;

@@ -13,6 +13,7 @@ use super::conflicts::Journals;
 use super::history::{History, Reading};
 use crate::journal::Journal;
 use crate::system::clock::unix_ms;
+use crate::tools::conflicts::Masters;
 use crate::view::describe_mode;
 
 /// All resources of this process.
@@ -92,9 +93,12 @@ impl Board {
         }))
     }
 
-    pub(super) fn conflicts(&self, id: &str) -> Option<Journals> {
+    pub(super) fn conflicts(&self, id: &str) -> Option<(Journals, Masters)> {
         let panel = self.resources.lock().get(id)?.upgrade()?;
-        Some(panel.conflicts.lock().clone())
+        let name = id.rsplit('/').next()?;
+        let masters = Masters::of(name, &panel.status.lock().groups);
+        let journals = panel.conflicts.lock().clone();
+        Some((journals, masters))
     }
 
     /// Returns the failovers and the latest sample of each shard of a cluster, by its name.

@@ -7,7 +7,7 @@ use tandem_plan::{Address, Observed};
 
 use crate::error::BoxError;
 use crate::instance_client::{COMMAND_TIMEOUT, InstanceClient};
-use crate::tools::conflicts::{Listing, Reading, Selection};
+use crate::tools::conflicts::{Listing, Masters, Reading, Selection};
 
 const LATEST: Selection<'static> = Selection {
     pattern: "*",
@@ -40,17 +40,17 @@ impl Journals {
         journals
     }
 
-    pub(super) async fn latest(self) -> Listing {
+    pub(super) async fn latest(self, masters: &Masters) -> Listing {
         let mut readings = Vec::new();
         for (name, address) in self.instances {
-            readings.push(async move { (name, read(&address).await) });
+            readings.push(async move { (name, read(&address, masters).await) });
         }
         Listing::join(join_all(readings).await, LATEST.limit)
     }
 }
 
 /// Connects without a password, so the page shows only entries that its visitor could read from the instance.
-async fn read(address: &Address) -> Result<Reading, BoxError> {
+async fn read(address: &Address, masters: &Masters) -> Result<Reading, BoxError> {
     let client = InstanceClient::connect(address, None, COMMAND_TIMEOUT).await?;
-    LATEST.read(&mut client.into_connection()).await
+    LATEST.read(&mut client.into_connection(), masters).await
 }

@@ -205,18 +205,19 @@ async function call(path, options) {
   return response;
 }
 
-// The API has already escaped every byte that is not printable ASCII.
+// The API has already escaped every byte that is not part of a visible character.
 function quoted(text, isCut) {
-  return tag("code", {}, `"${text.slice(0, QUOTED_CHARS_MAX)}"`, (isCut || text.length > QUOTED_CHARS_MAX) && "…");
+  const chars = [...text];
+  return tag("code", {}, `"${chars.slice(0, QUOTED_CHARS_MAX).join("")}"`, (isCut || chars.length > QUOTED_CHARS_MAX) && "…");
 }
 
-function conflict({ database, key, field, rule, loser, winner }) {
-  const side = (label, { value, omittedBytes, isRemoval, serverId, epoch, time }) =>
+function conflict({ database, key, field, rule, loser, winner, count: writes }) {
+  const side = (label, { value, omittedBytes, isRemoval, master, serverId, epoch, time }) =>
     tag("p", {}, label, value === null ? (isRemoval ? "a removal" : "value not recorded") : quoted(value, omittedBytes > 0),
-      tag("small", {}, `server ${serverId}, epoch ${epoch}, ${time}`));
+      tag("small", {}, `${master ?? `server ${serverId}`}, epoch ${epoch}, ${time}`));
   return tag("article", {},
     tag("b", {}, quoted(key), field !== null && [" ", quoted(field)]),
-    tag("small", {}, `database ${database} · ${rule}`),
+    tag("small", {}, `database ${database} · ${rule}`, writes > 1 && ` · latest of ${writes.toLocaleString("en")} lost writes`),
     side("✕ Lost: ", loser),
     side("✓ Won: ", winner));
 }

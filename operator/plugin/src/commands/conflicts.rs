@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use futures::future::join_all;
 use tandem_operator_core::error::BoxError;
 use tandem_operator_core::instance_client::Access;
-use tandem_operator_core::tools::conflicts::{Entry, Listing, Reading, Selection, Side};
+use tandem_operator_core::tools::conflicts::{Entry, Listing, Masters, Reading, Selection, Side};
 use tandem_operator_core::view;
 
 use super::{sharded, status};
@@ -14,8 +14,8 @@ use crate::cluster::api::{Cluster, status_of};
 use crate::cluster::tunnel::Tunnel;
 use crate::error::Error;
 
-const COLUMNS: [&str; 9] = [
-    "WRITTEN", "DB", "KEY", "FIELD", "LOST", "ON", "WON", "ON", "RULE",
+const COLUMNS: [&str; 10] = [
+    "WRITTEN", "DB", "KEY", "FIELD", "LOST", "ON", "WON", "ON", "RULE", "COUNT",
 ];
 /// Number of characters of a key, field or value that the table shows.
 const CELL_CHARS_MAX: usize = 48;
@@ -30,10 +30,10 @@ pub(crate) async fn run(cluster: &Cluster, options: &Conflicts) -> Result<(), Er
     let mut readings = Vec::new();
     for part in sharded::parts(cluster, &options.name).await? {
         match instances(cluster, &part).await {
-            Ok((names, access)) => {
+            Ok((names, masters, access)) => {
                 let asked = names
                     .iter()
-                    .map(|name| read(cluster, name, &access, selection));
+                    .map(|name| read(cluster, name, &access, selection, &masters));
                 let answers = join_all(asked).await;
                 readings.extend(names.into_iter().zip(answers));
             }
@@ -53,10 +53,11 @@ pub(crate) async fn run(cluster: &Cluster, options: &Conflicts) -> Result<(), Er
         .ok_or(Error::JournalsUnread)
 }
 
-/// Returns the names of the instances of a resource, and their credentials.
-async fn instances(cluster: &Cluster, name: &str) -> Result<(Vec<String>, Access), Error> {
+/// Returns the names of the instances and of the masters of a resource, and its credentials.
+async fn instances(cluster: &Cluster, name: &str) -> Result<(Vec<String>, Masters, Access), Error> {
     let resource = cluster.resource(name).await?;
-    let members = &status_of(&resource)?.members;
+    let status = status_of(&resource)?;
+    let members = &status.members;
     if members.is_empty() {
         return Err(Error::invalid(
             format!("`{name}` has no instances"),
@@ -64,7 +65,8 @@ async fn instances(cluster: &Cluster, name: &str) -> Result<(Vec<String>, Access
         ));
     }
     let names = members.iter().map(|member| member.name.clone()).collect();
-    Ok((names, cluster.access(&resource).await?))
+    let masters = Masters::of(name, &status.groups);
+    Ok((names, masters, cluster.access(&resource).await?))
 }
 
 async fn read(
@@ -72,9 +74,10 @@ async fn read(
     instance: &str,
     access: &Access,
     selection: Selection<'_>,
+    masters: &Masters,
 ) -> Result<Reading, BoxError> {
     let mut tunnel = Tunnel::open(&cluster.pods(), instance, access).await?;
-    selection.read(&mut tunnel.connection).await
+    selection.read(&mut tunnel.connection, masters).await
 }
 
 fn render(listing: &Listing) -> String {
@@ -89,7 +92,7 @@ fn render(listing: &Listing) -> String {
         text.push_str("there are more entries; raise --limit or use --match\n");
     }
     for (name, count) in listing.dropped.iter().filter(|(_, count)| **count > 0) {
-        let _ = writeln!(text, "{name} has dropped {count} of its entries");
+        let _ = writeln!(text, "{name} has dropped {count} writes from its journal");
     }
     for (name, reason) in &listing.unread {
         let _ = writeln!(text, "{name} did not answer: {reason}");
@@ -98,7 +101,6 @@ fn render(listing: &Listing) -> String {
 }
 
 fn row(entry: &Entry) -> Vec<String> {
-    let master = |side: &Side| format!("{}/{}", side.server_id, side.epoch);
     vec![
         entry.loser.time.clone(),
         entry.database.to_string(),
@@ -109,7 +111,15 @@ fn row(entry: &Entry) -> Vec<String> {
         value(&entry.winner),
         master(&entry.winner),
         entry.rule.into(),
+        entry.count.to_string(),
     ]
+}
+
+fn master(side: &Side) -> String {
+    match &side.master {
+        Some(name) => format!("{name}/{}", side.epoch),
+        None => format!("{}/{}", side.server_id, side.epoch),
+    }
 }
 
 fn value(side: &Side) -> String {
@@ -121,7 +131,7 @@ fn value(side: &Side) -> String {
 }
 
 fn quote(text: &str) -> String {
-    let rest = if text.len() > CELL_CHARS_MAX {
+    let rest = if text.chars().count() > CELL_CHARS_MAX {
         "..."
     } else {
         ""
@@ -131,6 +141,7 @@ fn quote(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tandem_api::instances::GroupStatus;
     use tandem_proto::conflict::{Conflict, Excerpt, Rule, Write};
     use tandem_proto::{Epoch, ServerId};
 
@@ -153,18 +164,24 @@ mod tests {
             rule: Rule::WriteOverRemoval,
             loser: write(1, None),
             winner: write(2, Some(Excerpt::of(b"\xff\n"))),
+            count: 12,
+        };
+        let group = GroupStatus {
+            name: "a".into(),
+            server_id: 1,
+            ..GroupStatus::default()
         };
         let listing = Listing {
-            conflicts: vec![Entry::of(&conflict)],
+            conflicts: vec![Entry::of(&conflict, &Masters::of("dm", &[group]))],
             has_more: true,
             dropped: [("dm-a-0".to_owned(), 0), ("dm-a-1".to_owned(), 7)].into(),
             unread: [("dm-b-0".to_owned(), "refused".to_owned())].into(),
         };
         let wanted = [
-            "WRITTEN                   DB  KEY       FIELD  LOST       ON   WON       ON   RULE",
-            r#"1970-01-01T00:00:00.000Z  0   "\x1b[J"  -      (removal)  1/3  "\xff\n"  2/3  write-over-removal"#,
+            "WRITTEN                   DB  KEY       FIELD  LOST       ON      WON       ON   RULE                COUNT",
+            r#"1970-01-01T00:00:00.000Z  0   "\x1b[J"  -      (removal)  dm-a/3  "\xff\n"  2/3  write-over-removal  12"#,
             "there are more entries; raise --limit or use --match",
-            "dm-a-1 has dropped 7 of its entries",
+            "dm-a-1 has dropped 7 writes from its journal",
             "dm-b-0 did not answer: refused",
         ];
         assert_eq!(render(&listing).lines().collect::<Vec<_>>(), wanted);
@@ -175,5 +192,7 @@ mod tests {
         let kept = "k".repeat(CELL_CHARS_MAX);
         assert_eq!(quote(&kept), format!("\"{kept}\""));
         assert_eq!(quote(&"k".repeat(100_000)), format!("\"{kept}\"..."));
+        let wide = "ä".repeat(CELL_CHARS_MAX);
+        assert_eq!(quote(&wide), format!("\"{wide}\""));
     }
 }

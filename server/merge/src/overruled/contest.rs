@@ -205,6 +205,7 @@ impl<'a> Contest<'a> {
             rule,
             loser,
             winner,
+            count: 1,
         });
     }
 }

@@ -1,4 +1,4 @@
-//! A bounded list of the conflicts in one record, one recovery, or one step of a full resync.
+//! A bounded list of the conflicts in one record, or in one step of a full resync.
 
 use tandem_proto::conflict::{Conflict, EXCERPT_BYTES_MAX};
 use tandem_proto::status::SYSTEM_DATABASE;
@@ -27,18 +27,6 @@ impl Found {
         Self {
             database,
             ..Self::default()
-        }
-    }
-
-    /// Drops and counts the oldest conflicts if the list is nearly full.
-    pub fn make_room(&mut self) {
-        if self.bytes <= BYTES_MAX - BYTES_MAX / 8 {
-            return;
-        }
-        let count = self.conflicts.len().div_ceil(8);
-        self.excess += count as u64;
-        for one in self.conflicts.drain(..count) {
-            self.bytes -= one.key.len() + one.field.as_ref().map_or(0, Vec::len) + CONFLICT_BYTES;
         }
     }
 

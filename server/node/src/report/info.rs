@@ -372,6 +372,7 @@ fn about_tandem(server: &Server, out: &mut String) {
     let conflicts = journal.status();
     field(out, "conflicts_overruled", conflicts.total);
     field(out, "conflicts_kept", conflicts.kept);
+    field(out, "conflicts_folded", conflicts.folded());
     field(out, "conflicts_dropped", conflicts.dropped);
     field(out, "conflicts_ignored", journal.ignored());
     let has_failed = journal.has_save_failed();

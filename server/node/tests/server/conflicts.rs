@@ -27,6 +27,7 @@ fn conflict(key: &str) -> Conflict {
         rule: Rule::LaterValue,
         loser: write(1),
         winner: write(2),
+        count: 1,
     }
 }
 
@@ -66,6 +67,33 @@ fn the_loser_of_a_cut_pair_is_known_after_a_restart_and_a_promotion() {
     one.end();
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
     assert_eq!(read(&mut replica.client(), "0"), entries);
+}
+
+#[test]
+fn a_hot_key_takes_one_entry_on_every_instance() {
+    let (mut one, mut two) = pair(&["--conflict-journal-entries", "10"]);
+    two.end();
+    let mut client = one.client();
+    client.ok(&["SET", "order", "paid"]);
+    for beat in 0..50 {
+        client.ok(&["SET", "heartbeat", &beat.to_string()]);
+    }
+    one.end();
+    two.begin();
+    two.client().ok(&["SET", "order", "cancelled"]);
+    two.client().ok(&["SET", "heartbeat", "last"]);
+    one.begin();
+    for site in [&one, &two] {
+        until("all lost writes are counted", || {
+            site.number("tandem", "conflicts_overruled") == 51
+        });
+        assert_eq!(site.number("tandem", "conflicts_folded"), 49);
+        let mut client = site.client();
+        assert_eq!(read(&mut client, "MATCH order")[0].count, 1);
+        let hot = read(&mut client, "MATCH heartbeat").remove(0);
+        assert_eq!(hot.count, 50);
+        assert_eq!(hot.loser.value, Some(Excerpt::of(b"49")));
+    }
 }
 
 #[test]

@@ -20,6 +20,8 @@ pub struct Conflict {
     pub loser: Write,
     /// The write that has overruled it.
     pub winner: Write,
+    /// Number of overruled writes that are folded into the entry, of which `loser` is the latest. At least 1.
+    pub count: u64,
 }
 
 /// Identifies a conflict on all instances. It omits the winner, because a write can lose to several others.

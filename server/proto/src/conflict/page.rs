@@ -21,13 +21,14 @@ impl Page {
         reply.bulk(self.cursor.to_string().as_bytes());
         reply.array(self.conflicts.len());
         for conflict in &self.conflicts {
-            reply.map(6);
+            reply.map(7);
             put_number("db", conflict.database.into(), reply);
             put_bytes("key", Some(conflict.key.as_slice()), reply);
             put_bytes("field", conflict.field.as_deref(), reply);
             put_bytes("rule", Some(conflict.rule.name().as_bytes()), reply);
             put_write("loser", &conflict.loser, reply);
             put_write("winner", &conflict.winner, reply);
+            put_number("count", conflict.count, reply);
         }
     }
 
@@ -93,6 +94,8 @@ fn parse_conflict(map: &Value) -> Option<Conflict> {
         rule: Rule::named(field(map, "rule")?.as_bytes()?)?,
         loser: parse_write(field(map, "loser")?)?,
         winner: parse_write(field(map, "winner")?)?,
+        // Release 0.2.0 does not fold entries.
+        count: number(map, "count").unwrap_or(1),
     })
 }
 
@@ -132,6 +135,7 @@ mod tests {
             rule: Rule::WriteOverRemoval,
             loser: write(1, None),
             winner: write(2, Some(Excerpt::of(&[0; 300]))),
+            count: 12,
         };
         let page = Page {
             cursor: 9,

@@ -9,25 +9,68 @@ use tandem_proto::{Epoch, ServerId};
 
 /// Number of bytes of a field that an entry keeps.
 pub(super) const FIELD_BYTES_MAX: usize = 1 << 10;
+/// Largest count of an entry. It keeps sums from overflowing, whatever a link has sent.
+const FOLDED_MAX: u64 = 1 << 40;
 
-/// A conflict with the hash of its identity, which stays the same when its field is cut or omitted.
+/// The latest conflict of a *subject*: the writes of one origin to one key and field that have lost by one rule.
+///
+/// ```text
+/// 1 ≤ seen ≤ conflict.count ≤ number of lost writes of the subject
+/// ```
 #[derive(Debug, Clone)]
 pub(super) struct Entry {
+    /// Hash of the identity of the conflict. It stays the same when the field is cut or omitted.
     pub(super) fingerprint: u64,
+    /// Hash of the subject, which also stays the same.
+    pub(super) subject: u64,
+    /// Number of different writes that were reported to this instance. Another instance may have counted more.
+    pub(super) seen: u64,
     pub(super) conflict: Arc<Conflict>,
 }
 
 impl Entry {
     pub(super) fn new(mut conflict: Conflict) -> Self {
         let fingerprint = fingerprint_of(&conflict);
+        let subject = subject_of(&conflict);
         if let Some(field) = &mut conflict.field {
             field.truncate(FIELD_BYTES_MAX);
             field.shrink_to_fit();
         }
         Self {
             fingerprint,
+            subject,
+            seen: 1,
             conflict: Arc::new(conflict),
         }
+    }
+
+    /// Folds an entry of the same subject into this one, and keeps the later loser. `is_unseen` says that the loser of
+    /// `other` is reported for the first time.
+    ///
+    /// Instances count the same writes, so their counts are compared and not added. Only a later loser is certainly
+    /// missing from the count.
+    pub(super) fn fold(&mut self, other: Self, is_unseen: bool) {
+        let order = |it: &Self| (it.conflict.loser.time_ms, it.conflict.loser.sequence);
+        let is_later = other.fingerprint != self.fingerprint && order(&other) > order(self);
+        self.seen += u64::from(is_unseen);
+        let own = self.conflict.count + u64::from(is_later);
+        let count = own.max(other.conflict.count).max(self.seen);
+        if is_later {
+            self.fingerprint = other.fingerprint;
+            self.conflict = other.conflict;
+        }
+        self.set_count(count);
+    }
+
+    pub(super) fn set_count(&mut self, count: u64) {
+        if count != self.conflict.count {
+            Arc::make_mut(&mut self.conflict).count = count.clamp(1, FOLDED_MAX);
+        }
+    }
+
+    /// Whether [`decode`](Self::decode) restores the subject and the count.
+    pub(super) fn is_plain(&self) -> bool {
+        self.conflict.count == 1 && fingerprint_of(&self.conflict) == self.fingerprint
     }
 
     /// Returns its size in memory, which exceeds that of its encoding.
@@ -47,6 +90,7 @@ impl Entry {
         field.is_some() || loser.is_some() || winner.is_some()
     }
 
+    /// Writes the form of release 0.2.0, which has neither subject nor count.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         let conflict = &self.conflict;
         out.extend_from_slice(&self.fingerprint.to_le_bytes());
@@ -67,9 +111,19 @@ impl Entry {
             rule: Rule::named(reader.prefixed("rule")?).ok_or_else(|| reader.error("rule"))?,
             loser: take_write(reader)?,
             winner: take_write(reader)?,
+            count: 1,
+        };
+        // Without the whole field, the subject is unknown, and the entry must not be folded with those of other fields.
+        let is_whole = fingerprint_of(&conflict) == fingerprint;
+        let subject = if is_whole {
+            subject_of(&conflict)
+        } else {
+            fingerprint
         };
         Ok(Self {
             fingerprint,
+            subject,
+            seen: 1,
             conflict: Arc::new(conflict),
         })
     }
@@ -77,13 +131,24 @@ impl Entry {
 
 /// Hashes the parts of [`Conflict::id`]. All instances and releases must get the same result.
 fn fingerprint_of(conflict: &Conflict) -> u64 {
+    hasher_of(conflict, conflict.loser.sequence).finish()
+}
+
+/// Hashes the subject. All instances and releases must get the same result.
+fn subject_of(conflict: &Conflict) -> u64 {
+    let mut hasher = hasher_of(conflict, 0);
+    hasher.write(conflict.rule.name().as_bytes());
+    hasher.finish()
+}
+
+fn hasher_of(conflict: &Conflict, sequence: u64) -> SipHasher13 {
     let loser = &conflict.loser;
     let numbers = [
         u64::from(conflict.database),
         u64::from(loser.server_id.0),
         loser.epoch.0,
         loser.incarnation,
-        loser.sequence,
+        sequence,
         conflict.key.len() as u64,
         u64::from(conflict.field.is_some()),
     ];
@@ -93,7 +158,7 @@ fn fingerprint_of(conflict: &Conflict) -> u64 {
     }
     hasher.write(&conflict.key);
     hasher.write(conflict.field.as_deref().unwrap_or_default());
-    hasher.finish()
+    hasher
 }
 
 fn put_optional(out: &mut Vec<u8>, bytes: Option<&[u8]>) {

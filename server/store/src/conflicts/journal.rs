@@ -1,6 +1,7 @@
 //! The journal as the threads of an instance share it. Only opening, saving and clearing wait for the disk.
 
 use super::entry::Entry;
+use super::exchange::{pack, unpack};
 use super::file::JournalFile;
 use super::ring::{Contents, Report, Ring, Settings};
 use crate::disk::Disk;
@@ -8,7 +9,8 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_lock::{Mutex, order};
-use tandem_merge::codec::{DecodeError, Reader};
+use tandem_merge::codec::DecodeError;
+use tandem_merge::overruled::Found;
 use tandem_proto::conflict::{COUNT_MAX, Conflict, Order, Page, Query};
 use tandem_proto::status::ConflictsStatus;
 
@@ -49,7 +51,7 @@ impl Journal {
             Contents::default()
         });
         Self {
-            is_recovering: AtomicBool::new(!contents.traces.is_empty()),
+            is_recovering: AtomicBool::new(!contents.ledger.traces.is_empty()),
             ring: Mutex::new(Ring::new(contents, settings)),
             file: Some(file),
             ..Self::default()
@@ -93,6 +95,17 @@ impl Journal {
                 error = &error as &dyn std::error::Error,
                 "failed to remove the journal of the former data set; the next save replaces it"
             );
+        }
+    }
+
+    /// Takes the result of a search for conflicts.
+    #[inline]
+    pub(crate) fn note_found(&self, found: Found) {
+        if found.excess > 0 {
+            self.note_unrecorded(found.excess);
+        }
+        if !found.conflicts.is_empty() {
+            self.note(found.conflicts);
         }
     }
 
@@ -155,7 +168,7 @@ impl Journal {
         let mut packed = Vec::new();
         let ring = self.ring.lock();
         while let Some((number, entry)) = ring.seek(*cursor, Order::OldestFirst) {
-            entry.encode(&mut packed);
+            pack(entry, &mut packed);
             *cursor = number + 1;
             if packed.len() >= EXPORT_BYTES {
                 break;
@@ -166,9 +179,7 @@ impl Journal {
 
     /// Adds the entries of another instance's [export](Self::export) that are new here.
     pub fn import(&self, packed: &[u8]) -> Result<(), DecodeError> {
-        let mut reader = Reader::new(packed);
-        while !reader.is_empty() {
-            let entry = Entry::decode(&mut reader)?;
+        for entry in unpack(packed)? {
             self.add(entry, Report::Imported);
         }
         Ok(())
@@ -183,7 +194,7 @@ impl Journal {
         if version == *saved {
             return;
         }
-        let contents = ring.contents().clone();
+        let contents = ring.contents();
         drop(ring);
         let stored = file.store(&contents);
         let had_failed = self

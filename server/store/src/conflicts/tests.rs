@@ -1,5 +1,7 @@
 //! Tests of the journal's limits, cursors, file and exchange.
 
+mod folding;
+
 use super::entry::FIELD_BYTES_MAX;
 use super::file::NAME;
 use super::journal::Journal;
@@ -16,6 +18,7 @@ const THREE: Settings = Settings {
     keeps_values: true,
 };
 
+/// Returns a conflict with a key of its own.
 fn conflict(sequence: u64) -> Conflict {
     let write = |server_id| Write {
         server_id: ServerId(server_id),
@@ -27,11 +30,12 @@ fn conflict(sequence: u64) -> Conflict {
     };
     Conflict {
         database: 0,
-        key: b"key".to_vec(),
+        key: format!("key{sequence}").into_bytes(),
         field: Some(b"secret".to_vec()),
         rule: Rule::LaterValue,
         loser: write(1),
         winner: write(2),
+        count: 1,
     }
 }
 
@@ -85,8 +89,8 @@ fn a_call_that_finds_nothing_is_bounded_too() {
 #[test]
 fn long_keys_and_fields_stay_within_the_limits() {
     let journal = Journal::default();
-    let long = |sequence, key_bytes| Conflict {
-        key: vec![0; key_bytes],
+    let long = |sequence: u64, key_bytes: usize| Conflict {
+        key: format!("{sequence:0key_bytes$}").into_bytes(),
         field: Some(vec![0; 2 * FIELD_BYTES_MAX]),
         ..conflict(sequence)
     };

@@ -223,12 +223,7 @@ impl Database {
     /// Passes the result of a search for conflicts to the journal.
     #[inline]
     pub(crate) fn note_found(&self, found: Found) {
-        if found.excess > 0 {
-            self.note_unrecorded_conflicts(found.excess);
-        }
-        if !found.conflicts.is_empty() {
-            self.note_conflicts(found.conflicts);
-        }
+        self.options.conflicts.note_found(found);
     }
 
     /// Raises the flags for the work that follows from applied records.

@@ -13,11 +13,4 @@ impl Database {
             self.options.conflicts.note(found);
         }
     }
-
-    /// Counts overruled writes that get no entry. May be called with stripes locked.
-    pub fn note_unrecorded_conflicts(&self, count: u64) {
-        if self.number != SYSTEM_DATABASE {
-            self.options.conflicts.note_unrecorded(count);
-        }
-    }
 }

@@ -7,6 +7,7 @@ use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
 use crate::cells::Cells;
 use crate::commit_point::CommitPoint;
+use crate::conflicts::Journal;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::{
@@ -62,8 +63,8 @@ pub(super) struct Replay {
     repair: Repair,
     /// Entries that wait until there are enough to read their keys in parallel.
     delayed: Vec<(Class, Vec<u8>)>,
-    /// The latest conflicts, which a crash may have kept out of the journal.
-    found: Found,
+    /// The stored number of the database, and the journal for its conflicts, which may not have been saved.
+    journal: Option<(u32, Arc<Journal>)>,
 }
 
 /// Number of entries that are delayed, so that their keys can be read in parallel.
@@ -88,7 +89,7 @@ impl Replay {
             unknown: UnknownKeys::default(),
             repair,
             delayed: Vec::new(),
-            found: Found::default(),
+            journal: None,
         }
     }
 
@@ -162,14 +163,17 @@ impl Replay {
             self.unknown = UnknownKeys::default();
         }
         let record = RecordInfo::new(&header, (!is_complete_flush).then_some(&vector));
-        self.found.make_room();
+        let mut found = Found::new(self.journal.as_ref().map_or(0, |(number, _)| *number));
         let search = (!has_seen_all).then_some(ConflictSearch {
-            found: &mut self.found,
+            found: &mut found,
             replayed: Some(&self.history.vv),
         });
         let applied = lock_effects(&self.cells, effects).and_then(|(mut guards, _)| {
             (self.cells).apply(&mut guards, effects, record, seen, &mut self.fresh, search)
         });
+        if let Some((_, journal)) = &self.journal {
+            journal.note_found(found);
+        }
         let old = match applied {
             Err(StoreError::Tree(error)) if error.is_damage() && self.repair == Repair::GiveUp => {
                 self.skipped += 1;
@@ -376,7 +380,7 @@ impl Database {
         let cells = cells_over(&tree, &manifest, &options);
         let fresh = fresh_trees(engine, directory, &next_tree);
         let mut replay = Replay::new(cells, manifest.history, fresh, options.repair);
-        replay.found = Found::new(number);
+        replay.journal = Some((number, Arc::clone(&options.conflicts)));
         replay.cells.restore_copies(start.copies);
         let known = Known {
             from: manifest.replay_from,
@@ -446,7 +450,6 @@ impl Database {
             place: crate::Place::Unsharded.into(),
             own: AtomicU32::new(u32::MAX),
         };
-        database.note_found(replay.found);
         if misses_damage {
             database.give_up_log_at(serve_from);
         }

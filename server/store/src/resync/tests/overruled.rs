@@ -64,6 +64,22 @@ fn a_link_a_recovery_and_a_full_resync_find_the_same_losers() {
 }
 
 #[test]
+fn a_recovery_finds_a_loser_that_many_repeats_follow() {
+    let mut a = Site::new(1, 1).write_as_master();
+    let mut b = Site::new(2, 1).write_as_master();
+    a.command(|draft| draft.set(b"key-0", b"paid", NEVER));
+    b.command(|draft| draft.set(b"key-0", b"cancelled", NEVER));
+    // More conflicts than one search has room for.
+    for _ in 0..12_000 {
+        a.command(|draft| draft.set(b"key-1", b"a", NEVER));
+        b.command(|draft| draft.set(b"key-1", b"b", NEVER));
+    }
+    Link::new(&a.database, Lsn::ZERO).apply(&b.database, u64::MAX);
+    let (_directory, recovered) = b.after_crash();
+    assert_eq!(losers(&recovered), ["key-0  1", "key-1  1"]);
+}
+
+#[test]
 fn a_replay_finds_an_overruled_removal_but_no_conflict_with_a_later_overwrite() {
     let mut a = Site::new(1, 1).write_as_master();
     let mut b = Site::new(2, 1).write_as_master();
