@@ -153,7 +153,7 @@ pub struct InstanceStatus {
     pub sites: Option<Box<sites::SitesStatus>>,
 }
 
-/// The counts of a journal of conflicts: `total = kept + dropped`.
+/// The counts of a journal of conflicts: `total = kept + folded + dropped`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConflictsStatus {
     /// Number of overruled writes that the instance knows of.
@@ -162,6 +162,13 @@ pub struct ConflictsStatus {
     pub kept: u64,
     /// Number of overruled writes for which the journal has no entry, because of its limits.
     pub dropped: u64,
+}
+
+impl ConflictsStatus {
+    /// Returns the number of overruled writes that are counted in the entry of a later one.
+    pub fn folded(&self) -> u64 {
+        self.total.saturating_sub(self.kept + self.dropped)
+    }
 }
 
 /// Space of the file system under the data directory.
