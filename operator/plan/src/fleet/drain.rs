@@ -1,7 +1,7 @@
 //! Decides when a primary that steps down has no clients left whose writes it would refuse as a replica.
 
 use super::rw::{self, ROUTE_PROPAGATION_MS, has_failed_to_take};
-use super::services::{fallback_master, fallback_masters};
+use super::services::{fallback_masters, has_fallback_master};
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::detection::Cause;
@@ -51,7 +51,7 @@ pub(super) fn client_drain(
     index: usize,
     observed: &Observed,
 ) -> ClientDrain {
-    if fallback_master(fleet, groups, index, None, observed).is_none() {
+    if !has_fallback_master(fleet, groups, index, observed) {
         let has_late_peer = other_masters(groups, index).any(|it| is_late(it, observed));
         return if has_late_peer && can_wait(groups, index, observed) {
             ClientDrain::AwaitsPeer
@@ -113,7 +113,7 @@ pub(super) fn awaits_turn(
         },
     };
     can_wait(groups, index, observed)
-        && fallback_master(fleet, groups, index, None, observed).is_none()
+        && !has_fallback_master(fleet, groups, index, observed)
         && other_masters(groups, index).any(is_changing)
 }
 

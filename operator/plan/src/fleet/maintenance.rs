@@ -12,7 +12,7 @@ use tandem_api::InstanceName;
 
 use super::drain::client_drain;
 use super::rw;
-use super::services::fallback_master;
+use super::services::has_fallback_master;
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::group::has_merged;
@@ -136,7 +136,7 @@ fn why_needed(
                 .all(|other| fleet.maintenance.stops(other))
             {
                 let has_clients = rw::routed(fleet, observed) == Some(name)
-                    && fallback_master(fleet, groups, index, None, observed).is_some();
+                    && has_fallback_master(fleet, groups, index, observed);
                 let awaited = client_drain(fleet, groups, index, observed).wait_reason();
                 awaited.or(has_clients.then_some("the other master lacks its last writes"))
             } else {

@@ -14,7 +14,7 @@ use super::moves;
 use super::rollout::Rollout;
 use super::rollout::plan_rollout;
 use super::rw;
-use super::services::{plan_services, service_events};
+use super::services::{plan_services, service_events, without_stand_ins};
 use super::specification::Fleet;
 use super::state::{GroupState, StepDown, StepDownAction, decide_groups};
 use super::status::build;
@@ -56,7 +56,7 @@ fn plan_fleet(
         now_ms,
     };
     let mut groups = decide_groups(fleet, observed, clock);
-    hold_back_clients(fleet, &mut groups, observed);
+    hold_back_clients(fleet, &mut groups, &without_stand_ins(fleet, observed));
     let mut rollout = plan_rollout(fleet, &groups, observed, now_ms);
     debug_assert!(
         rollout.replace.is_none() || rollout.switch_over.is_none(),

@@ -1,13 +1,16 @@
-//! Chooses the targets of the Services: one master for `-rw`, the replicas for `-ro`, its primary for the Service of
-//! each group, and all instances that answer for `-sentinel`.
+//! Chooses the targets of the Services: one master for `-rw` and for the Service of each group, the replicas for `-ro`,
+//! and all instances that answer for `-sentinel`.
 //!
-//! A new target has just reported that it can serve, or guards its port until it can, so switching needs no claim.
-//! `-rw` moves only when it must, and does not fail back. No target is removed on the operator's word alone.
+//! A new target has just reported that it can serve, or guards its port until it can, so switching needs no claim. One
+//! rule moves all Services for writes, and only when it must. That of a group then returns to its group, whereas `-rw`
+//! does not fail back. No target is removed on the operator's word alone.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use tandem_api::instances::RwTargets;
 use tandem_api::{InstanceName, ServiceName};
+use tandem_proto::Epoch;
 use tandem_proto::status::InstanceStatus;
 
 use super::rw::{self, follows_term, has_failed_to_take};
@@ -22,6 +25,15 @@ use crate::state::State;
 use crate::step::Step;
 use crate::suffix::{SUFFIX_RO, SUFFIX_RW, SUFFIX_SENTINEL};
 
+/// The clients of a Service for writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Clients {
+    /// Those of `-rw`.
+    Rw,
+    /// Those of the group at this index.
+    OfGroup(usize),
+}
+
 /// Returns the targets of all services, and the steps that move the clients of `-rw`.
 pub(super) fn plan_services(
     fleet: &Fleet,
@@ -32,13 +44,7 @@ pub(super) fn plan_services(
         return (observed.services.clone(), Vec::new());
     }
     let current = rw::current(fleet, observed);
-    let awaited = |name: &&InstanceName| {
-        awaits_first_answer(name, fleet, observed) && !is_bypassed(name, fleet, groups, observed)
-    };
-    let writer = match current.filter(awaited) {
-        Some(awaited) => Some(awaited.clone()),
-        None => choose_rw_target(fleet, groups, current, observed),
-    };
+    let writer = choose_master(fleet, groups, Clients::Rw, current, observed);
     let writer = writer.filter(|name| !has_left_for_candidate(name, fleet, groups, observed));
     let moved = writer.map(|writer| rw::plan_move(fleet, &writer, observed));
     let (writer, steps) = moved.unwrap_or_default();
@@ -67,30 +73,29 @@ pub(super) fn plan_services(
             continue;
         }
         let name = fleet.name.service(state.spec.name.as_str());
-        if !state.takes_clients {
-            services.insert(name, Vec::new());
-            continue;
-        }
-        let current = observed.services.get(&name).and_then(|t| t.first());
-        let stays = |name: &&InstanceName| {
-            still_writes(state, name, observed) || awaits_first_answer(name, fleet, observed)
-        };
-        // During a switchover, another master serves the group's clients, so that no write is refused.
-        let peer = fallback_master(fleet, groups, index, current, observed);
-        let is_away = state.decision.state.serving().is_none() && current == peer;
-        let primary = state.decision.state.primary();
-        let target = peer
-            .filter(|_| state.step_down_cause.is_some() || is_away)
-            .or(primary)
-            .or_else(|| current.filter(stays))
-            .or_else(|| next_member(fleet, groups, index, current, observed));
-        services.insert(name, single_target(target.cloned()));
+        let current = observed.services.get(&name).and_then(|all| all.first());
+        let target = choose_group_target(fleet, groups, index, current, observed);
+        services.insert(name, single_target(target));
     }
     if !has_answers(observed, &fleet.timing) && !fleet.maintenance.hibernate {
         keep_targets(&mut services, observed);
     }
     keep_voters(fleet, &mut services, observed);
     (services, steps)
+}
+
+/// Returns the observations without the target of a pair's Service that leads to the other master. Such a target does
+/// not show that the group has its data.
+pub(super) fn without_stand_ins<'o>(fleet: &Fleet, observed: &'o Observed) -> Cow<'o, Observed> {
+    let mut own = Cow::Borrowed(observed);
+    for group in fleet.groups.iter().filter(|_| fleet.hub().is_none()) {
+        let service = fleet.name.service(group.name.as_str());
+        let mut targets = observed.services.get(&service).into_iter().flatten();
+        if targets.any(|it| it.group() != group.name.as_str()) {
+            own.to_mut().services.insert(service, Vec::new());
+        }
+    }
+    own
 }
 
 /// Restores the target of `-rw` if it stands for all voters. They may elect a primary when no operator can see it.
@@ -184,26 +189,31 @@ fn waiting_rw_target(
     (stays && group.takes_clients).then(|| routed.clone())
 }
 
-/// Returns the target for a member of a hub that has no primary: the next member that has its writes. If all of them
-/// lag behind the replica that is being promoted, the target does not change, as with `-rw`.
-fn next_member<'g>(
+/// Returns the target for the Service of the group at `index`: its primary if that can serve, or else the choice that
+/// `-rw` would make. If no master accepts writes, the Service stays with its group.
+fn choose_group_target(
     fleet: &Fleet,
-    groups: &'g [GroupState<'_>],
+    groups: &[GroupState<'_>],
     index: usize,
-    current: Option<&'g InstanceName>,
+    current: Option<&InstanceName>,
     observed: &Observed,
-) -> Option<&'g InstanceName> {
-    fleet.hub()?;
-    let own = groups.get(index)?.participants.first()?;
-    let successor = awaited_successor(own, fleet, groups, observed);
-    let is_complete = |name: &&InstanceName| {
-        let both = observed.fresh_status(name, &fleet.timing).zip(successor);
-        both.is_none_or(|(status, successor)| status.has_writes_of(successor))
-    };
-    let others = || fallback_masters(fleet, groups, index, observed);
-    others()
-        .find(is_complete)
-        .or_else(|| others().next().and(current))
+) -> Option<InstanceName> {
+    let group = groups.get(index)?;
+    if let Some(own) = available_primary(fleet, group, observed) {
+        return Some(own.clone());
+    }
+    let state = &group.decision.state;
+    let own = state
+        .primary()
+        .filter(|it| group.takes_clients || current == Some(*it));
+    let is_starting = matches!(state, State::Opening { .. } | State::Serving { .. });
+    let is_new = (group.claim).is_none_or(|it| it.epoch <= Epoch::FIRST && is_starting);
+    // A group that has never had clients has none to move.
+    if current.is_none() && (is_new || !group.takes_clients) {
+        return own.cloned();
+    }
+    let clients = Clients::OfGroup(index);
+    choose_master(fleet, groups, clients, current.or(own), observed).or_else(|| own.cloned())
 }
 
 /// Whether instances predate this operator and none has answered: it has just started, or they reject its password. The
@@ -234,27 +244,38 @@ fn single_target(target: Option<InstanceName>) -> Vec<InstanceName> {
     target.into_iter().collect()
 }
 
-fn choose_rw_target(
+/// Returns the master for the clients that now use `current`. It prefers the first group for `-rw`, and the following
+/// groups for the Service of a group.
+fn choose_master(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
+    clients: Clients,
     current: Option<&InstanceName>,
     observed: &Observed,
 ) -> Option<InstanceName> {
+    let is_bypassed = |name: &InstanceName| is_bypassed(name, fleet, groups, observed);
+    if current.is_some_and(|it| awaits_first_answer(it, fleet, observed) && !is_bypassed(it)) {
+        return current.cloned();
+    }
     let may_write = |name: &InstanceName| may_write(name, fleet, observed);
-    let usable: Vec<&InstanceName> = groups
-        .iter()
+    let first = match clients {
+        Clients::Rw => 0,
+        Clients::OfGroup(index) => index,
+    };
+    let preferred = groups.iter().skip(first).chain(groups.iter().take(first));
+    let usable: Vec<&InstanceName> = preferred
         .filter(|state| state.takes_clients)
         .filter_map(|state| state.decision.state.serving())
         .collect();
+    let writing = || usable.iter().copied().filter(|name| may_write(name));
     let is_stepping_down = |name: &InstanceName| {
         groups.iter().any(|state| {
             state.step_down_cause.is_some()
                 && state.claim.is_some_and(|claim| claim.instance == *name)
         })
     };
-    let other = usable.iter().copied().find(|name| {
-        may_write(name) && !is_stepping_down(name) && !has_failed_to_take(name, observed)
-    });
+    let has_failed = |name| clients == Clients::Rw && has_failed_to_take(name, observed);
+    let other = writing().find(|name| !is_stepping_down(name) && !has_failed(name));
     // Clients leave a primary that steps down, if another master can take them.
     if current.is_some_and(is_stepping_down) && other.is_some() {
         return other.cloned();
@@ -267,7 +288,8 @@ fn choose_rw_target(
             // A suspected primary keeps the service while any witness reaches it, or if there is no alternative.
             state.decision.state.primary() == Some(name)
                 && !is_electing(state)
-                && !is_bypassed(name, fleet, groups, observed)
+                && !is_bypassed(name)
+                && (state.takes_clients || writing().next().is_none())
                 && (state.decision.state.serving().is_none() || may_write(name))
         })
     };
@@ -278,7 +300,6 @@ fn choose_rw_target(
         let both = observed.fresh_status(name, &fleet.timing).zip(successor);
         both.is_none_or(|(status, successor)| status.has_writes_of(successor))
     };
-    let writing = || usable.iter().copied().filter(|name| may_write(name));
     let complete = writing().filter(|name| is_complete(name));
     // A new quorum accepts writes once its voters follow. The first master to get there takes `-rw`, and keeps it.
     let has_choice = current.is_none() && groups.iter().filter(|it| it.takes_clients).count() > 1;
@@ -286,14 +307,15 @@ fn choose_rw_target(
         let status = observed.fresh_status(name, &fleet.timing);
         has_choice && status.is_some_and(|it| !it.writable && defect(it).is_none())
     };
+    // No primary accepts writes (full disks). `-rw` keeps a target, so that reads work and writes get a clear error.
+    let reading = || usable.iter().copied().filter(|_| clients == Clients::Rw);
     current
         .filter(|name| stays(name))
         .or_else(|| complete.min_by_key(is_foreign))
         // A lagging master would hand out ids and jobs a second time, so clients wait for the promotion.
         .or_else(|| writing().next().and(current))
-        // No primary accepts writes (full disks). Keep the target, so that reads work and writes get a clear error.
-        .or_else(|| usable.iter().copied().find(|name| Some(*name) == current))
-        .or_else(|| usable.iter().copied().find(|name| !is_premature(name)))
+        .or_else(|| reading().find(|name| Some(*name) == current))
+        .or_else(|| reading().find(|name| !is_premature(name)))
         .cloned()
 }
 
@@ -338,7 +360,7 @@ fn is_bypassed(
     groups.iter().enumerate().any(|(index, group)| {
         group.claim.is_some_and(|claim| claim.instance == *name)
             && is_unreachable(name, &group.decision, fleet, observed)
-            && fallback_master(fleet, groups, index, None, observed).is_some()
+            && has_fallback_master(fleet, groups, index, observed)
     })
 }
 
@@ -376,21 +398,18 @@ fn is_unreachable(
     is_lost && !instances.iter().any(hears)
 }
 
-/// Returns a primary of another group that can take the clients of the group at `index`: it accepts writes and is not
-/// stepping down. Prefers `current`, then the next group.
-pub(super) fn fallback_master<'g>(
+/// Whether another master can take the clients of the group at `index`.
+pub(super) fn has_fallback_master(
     fleet: &Fleet,
-    groups: &'g [GroupState<'_>],
+    groups: &[GroupState<'_>],
     index: usize,
-    current: Option<&InstanceName>,
     observed: &Observed,
-) -> Option<&'g InstanceName> {
-    let others = || fallback_masters(fleet, groups, index, observed);
-    let present = others().find(|peer| Some(*peer) == current);
-    present.or_else(|| others().next())
+) -> bool {
+    let mut masters = fallback_masters(fleet, groups, index, observed);
+    masters.next().is_some()
 }
 
-/// Returns all such primaries, beginning with the next group.
+/// Returns the primaries of the other groups that can take the clients of the group at `index`.
 pub(super) fn fallback_masters<'g>(
     fleet: &Fleet,
     groups: &'g [GroupState<'_>],
@@ -399,12 +418,20 @@ pub(super) fn fallback_masters<'g>(
 ) -> impl Iterator<Item = &'g InstanceName> {
     let others = groups
         .iter()
-        .skip(index + 1)
-        .chain(groups.iter().take(index));
-    others
-        .filter(|other| other.takes_clients && other.step_down_cause.is_none())
-        .filter_map(|other| other.decision.state.serving())
-        .filter(move |peer| may_write(peer, fleet, observed))
+        .enumerate()
+        .filter(move |(at, _)| *at != index);
+    others.filter_map(move |(_, other)| available_primary(fleet, other, observed))
+}
+
+/// Returns the primary of a group if it can take clients: it accepts writes, and is not stepping down.
+fn available_primary<'g>(
+    fleet: &Fleet,
+    group: &'g GroupState<'_>,
+    observed: &Observed,
+) -> Option<&'g InstanceName> {
+    let is_open = group.takes_clients && group.step_down_cause.is_none();
+    let primary = group.decision.state.serving();
+    primary.filter(|name| is_open && may_write(name, fleet, observed))
 }
 
 /// Whether an instance has recently reported that it accepts writes.

@@ -15,6 +15,7 @@ mod duplication;
 mod elections;
 mod failover;
 mod fixture;
+mod group_services;
 mod healing;
 mod hub;
 mod inspect;

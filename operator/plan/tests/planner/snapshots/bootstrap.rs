@@ -167,10 +167,11 @@ fn a_stored_claim_is_completed_by_its_promotion() {
         group a: opening dm-a-0 epoch 5
           step! promote dm-a-0 epoch 5
         group b: serving dm-b-0 epoch 1
-        service dm-a -> none
+        service dm-a -> dm-b-0
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-0
         service dm-rw -> dm-b-0
+        event Normal SlotSwitched: dm-a now routes to dm-b-0
         requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(

@@ -32,12 +32,12 @@ fn an_exit_moves_rw_to_the_peer_and_promotes_the_replica_in_one_plan() {
           step! promote dm-a-1 epoch 2
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> none
+        service dm-a -> dm-b-0
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
         event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the primary of group a, epoch 2. Cause: process ended: killed (signal 9). 2 records and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
-        event Warning SlotLost: dm-a has no target: no instance is available
+        event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-0
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         requeue after 1000 ms
@@ -58,11 +58,11 @@ fn without_a_replica_the_peer_serves_and_the_process_is_started_again() {
         group a: lost: dm-a-0 is lost (process ended: killed (signal 9)), and there is no replica to promote
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> none
+        service dm-a -> dm-b-0
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-0
         service dm-rw -> dm-b-0
-        event Warning SlotLost: dm-a has no target: no instance is available
+        event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-0
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         waits for an instance that can be promoted (dm-a-0 is lost (process ended: killed (signal 9)), and there is no replica to promote)
@@ -94,12 +94,12 @@ fn the_replica_with_most_records_of_its_group_wins_and_rejections_are_explained(
           step! promote dm-a-2 epoch 5 collecting from dm-a-1 dm-a-3
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> none
+        service dm-a -> dm-b-0
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1 dm-b-2 dm-b-3
         service dm-rw -> dm-b-0
         event Warning FailoverStarted: dm-a-2 replaces dm-a-0 as the primary of group a, epoch 5. Cause: process ended: killed (signal 9). 1 record and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
-        event Warning SlotLost: dm-a has no target: no instance is available
+        event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-0
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         requeue after 1000 ms
     "#]].assert_eq(&text_of(
@@ -128,11 +128,11 @@ fn a_replica_that_is_empty_or_has_priority_zero_is_not_promoted() {
         group a: lost: dm-a-0 is lost (process ended: killed (signal 9)), and no replica can be promoted: dm-a-2 has replica-priority 0, which is never promoted; dm-a-1 is empty, while 100 records of its group are known
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> none
+        service dm-a -> dm-b-0
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1 dm-b-2
         service dm-rw -> dm-b-0
-        event Warning SlotLost: dm-a has no target: no instance is available
+        event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-0
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         waits for an instance that can be promoted (dm-a-0 is lost (process ended: killed (signal 9)), and no replica can be promoted: dm-a-2 has replica-priority 0, which is never promoted; dm-a-1 is empty, while 100 records of its group are known)
         requeue after 250 ms
@@ -165,12 +165,12 @@ fn a_failed_fsync_causes_a_failover_without_a_vote() {
           candidate dm-a-0 own 9 total 9 not chosen: disk failed
           step! promote dm-a-1 epoch 2 collecting from dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> none
+        service dm-a -> dm-b-0
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
         event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the primary of group a, epoch 2. Cause: disk failed. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
-        event Warning SlotLost: dm-a has no target: no instance is available
+        event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-0
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         requeue after 1000 ms
     "#]].assert_eq(&text_of(&pair(HEALTHY_PAIR, [poisoned, holds, holds, ""])));

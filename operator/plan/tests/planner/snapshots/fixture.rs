@@ -240,9 +240,14 @@ pub(crate) fn plan_of(yaml: &str) -> FleetPlan {
 
 /// Returns the plan for a fixture of a `HubCluster`, as text.
 pub(crate) fn hub_text_of(yaml: &str) -> String {
+    hub_plan_of(yaml, |_| ()).to_string()
+}
+
+/// Returns the plan for a fixture of a `HubCluster`, after `edit` has changed the observations.
+pub(crate) fn hub_plan_of(yaml: &str, edit: impl FnOnce(&mut Observed)) -> FleetPlan {
     let mut fixture: Fixture<HubClusterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
     let spec = fixture.spec.take().expect("members");
-    plan_for(&HubCluster::new("shop", spec), fixture, |_| ()).to_string()
+    plan_for(&HubCluster::new("shop", spec), fixture, edit)
 }
 
 /// Returns the plan for a fixture of a `SingleMaster`.

@@ -51,12 +51,11 @@ fn after_a_promotion_timeout_the_claim_goes_to_the_next_best_candidate() {
           step! withdraw dm-a-1 epoch 3
           step  start dm-a-0
         group b: serving dm-b-0 epoch 1
-        service dm-a -> none
+        service dm-a -> dm-a-0
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1 dm-b-2
         service dm-rw -> dm-b-0
         event Warning ClaimPassedOn: dm-a-2 replaces dm-a-0 as the primary of group a, epoch 4. Cause: dm-a-1 was not promoted within 5200 ms. 3 records and writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
-        event Warning SlotLost: dm-a has no target: no instance is available
         event Normal InstanceStarted: dm-a-0 is started again after it ended: killed (signal 9)
         requeue after 1000 ms
     "#]].assert_eq(&text_of(&claimed(5200, "", GONE, "")));
