@@ -2,6 +2,7 @@
 
 mod backup;
 mod duplication;
+mod hub;
 mod masters;
 mod quorum;
 mod sharded;

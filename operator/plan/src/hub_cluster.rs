@@ -10,6 +10,7 @@
 mod leaving;
 mod links;
 mod validate;
+mod voting;
 
 use tandem_api::{Condition, HubCluster};
 
@@ -24,6 +25,7 @@ impl Kind for HubCluster {
 
     fn plan(fleet: &Fleet, observed: &Observed, previous: &[Condition], now_ms: u64) -> FleetPlan {
         let fleet = leaving::with_leaving(fleet, observed);
+        let fleet = voting::with_hub_mode(fleet, observed, now_ms);
         fleet::plan(&fleet, observed, previous, now_ms)
     }
 }

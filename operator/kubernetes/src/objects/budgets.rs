@@ -49,13 +49,13 @@ pub(super) fn budgets(desired: &Desired, surplus: &Surplus) -> Vec<PodDisruption
         return vec![budget(desired, None, None, instances - 1)];
     }
     let has_no_replica = groups.iter().any(|group| group.replicas == 0);
-    let has_quorum = groups.iter().any(|group| group.is_quorum);
+    let has_quorum = groups.iter().any(GroupSpec::needs_majority);
     let primaries = groups.len() as i32 - i32::from(has_no_replica && !has_quorum);
     let primaries = surplus.primaries_max.unwrap_or(primaries);
     let mut budgets = vec![budget(desired, Some(ROLE_PRIMARY), None, primaries)];
-    let staying = groups
-        .iter()
-        .filter(|group| group.replicas > 1 || (group.is_quorum && surplus.replicas_of(group) > 1));
+    let staying = groups.iter().filter(|group| {
+        group.replicas > 1 || (group.needs_majority() && surplus.replicas_of(group) > 1)
+    });
     let staying = staying.map(|group| (&group.name, surplus.replicas_of(group) - 1));
     let of_replicas = |group, count| budget(desired, Some(ROLE_REPLICA), group, count);
     if has_quorum {

@@ -310,7 +310,8 @@ fn damaged_data(input: &StatusInput<'_>) -> Option<Condition> {
     };
     // A voter takes records only from its own group.
     let has_source = |state: &GroupState| {
-        may_be_intact(state) || (!state.spec.is_quorum && input.groups.iter().any(may_be_intact))
+        may_be_intact(state)
+            || (!state.spec.needs_majority() && input.groups.iter().any(may_be_intact))
     };
     let is_affected = |state: &&GroupState| state.instances.iter().any(is_damaged);
     let remedy = if input.groups.iter().filter(is_affected).all(has_source) {

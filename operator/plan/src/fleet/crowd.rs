@@ -26,7 +26,7 @@ type Occupancy<'a> = BTreeMap<&'a str, Vec<&'a InstanceName>>;
 
 /// Returns how many of `count` instances a group needs to accept writes.
 pub(super) fn needed(spec: &GroupSpec, count: usize) -> usize {
-    if spec.is_quorum {
+    if spec.needs_majority() {
         majority_of(count)
     } else {
         1

@@ -90,7 +90,7 @@ pub struct GroupSpec {
     pub is_id_generated: bool,
     /// Number of replicas of its primary.
     pub replicas: u8,
-    /// Whether a write needs a majority of the group. Only for groups that take clients.
+    /// Whether a write needs a majority of the group. A hub leaves that mode while it has no majority.
     pub is_quorum: bool,
     /// Purpose of the group in its resource.
     pub kind: GroupKind,
@@ -102,6 +102,11 @@ impl GroupSpec {
     /// Whether clients write to it.
     pub fn takes_clients(&self) -> bool {
         self.kind == GroupKind::Member
+    }
+
+    /// Whether it stops without a majority of its instances, even while the operator runs.
+    pub fn needs_majority(&self) -> bool {
+        self.is_quorum && self.kind != GroupKind::Hub
     }
 }
 

@@ -114,7 +114,7 @@ pub(super) fn wants_other_mode(
     };
     decision
         .waits_for
-        .push(Waiting::new("spec.sync.mode: Quorum to take effect", why));
+        .push(Waiting::new("quorum mode to take effect", why));
     false
 }
 

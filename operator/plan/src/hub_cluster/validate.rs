@@ -9,6 +9,7 @@ use tandem_api::instances::{Scheduling, Service, SyncMode, bytes};
 use tandem_api::{GroupName, HubCluster, HubClusterSpec, Object as _};
 use tandem_proto::ServerId;
 use tandem_proto::status::SERVER_ID_MAX;
+use tandem_proto::status::quorum::ELECTORS_MIN;
 
 use super::links::edges;
 use crate::fleet::{
@@ -138,7 +139,7 @@ fn group_of_hub(hub: &Hub, shared: &Template) -> Result<GroupSpec, InvalidSpec> 
         server_id: ServerId::NONE,
         is_id_generated: true,
         replicas: hub.instances.saturating_sub(1),
-        is_quorum: false,
+        is_quorum: usize::from(hub.instances) >= ELECTORS_MIN,
         kind: GroupKind::Hub,
         template: template(shared, hub.scheduling.as_ref(), Some(hub)),
     })
@@ -272,15 +273,15 @@ mod tests {
     }
 
     #[test]
-    fn quorum_mode_applies_to_the_members_and_not_to_the_hub() {
-        let modes = |sync: &str| -> Vec<bool> {
-            let spec =
-                format!(r#"{{"members": [{{"name": "a"}}, {{"name": "b"}}], "sync": {sync}}}"#);
+    fn quorum_mode_applies_to_the_members_and_the_hub_goes_by_its_size() {
+        let modes = |more: &str| -> Vec<bool> {
+            let spec = format!(r#"{{"members": [{{"name": "a"}}, {{"name": "b"}}], {more}}}"#);
             let groups = validate(&spec).unwrap().groups;
             groups.iter().map(|group| group.is_quorum).collect()
         };
-        assert_eq!(modes(r#"{"mode": "Quorum"}"#), [true, true, false]);
-        assert_eq!(modes("{}"), [false; 3]);
+        let small_hub = r#""sync": {"mode": "Quorum"}, "hub": {"instances": 2}"#;
+        assert_eq!(modes(small_hub), [true, true, false]);
+        assert_eq!(modes(r#""sync": {}"#), [false, false, true]);
     }
 
     #[test]

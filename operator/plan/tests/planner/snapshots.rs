@@ -18,6 +18,7 @@ mod fixture;
 mod group_services;
 mod healing;
 mod hub;
+mod hub_voters;
 mod inspect;
 mod maintenance;
 mod messages;

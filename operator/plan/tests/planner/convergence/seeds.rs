@@ -6,7 +6,7 @@ use tandem_plan::fleet::Fleet;
 use tandem_support::tier::{number, size};
 
 use super::chaos::run;
-use super::topology::{pair, quorums, star};
+use super::topology::{electing_star, pair, quorums, star};
 
 /// Runs this many seeds, unless `TANDEM_PLAN_SEEDS` asks for another number.
 fn run_all(make: fn(serde_json::Value) -> Fleet, count: u64) {
@@ -60,4 +60,9 @@ fn a_hub_recovers_from_random_faults_with_one_primary_per_epoch() {
 #[test]
 fn quorums_that_elect_recover_from_random_faults_with_one_primary_per_epoch() {
     run_all(quorums, size(2, 40));
+}
+
+#[test]
+fn a_hub_that_elects_recovers_from_random_faults_and_elects_again() {
+    run_all(electing_star, size(2, 40));
 }

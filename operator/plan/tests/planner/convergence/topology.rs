@@ -36,6 +36,15 @@ pub(crate) fn star(spec: serde_json::Value) -> Fleet {
     fleet
 }
 
+/// Returns the same with a hub of three voters.
+pub(crate) fn electing_star(spec: serde_json::Value) -> Fleet {
+    let mut fleet = star(spec);
+    let hub = fleet.groups.last_mut().unwrap();
+    hub.is_quorum = true;
+    hub.replicas = 2;
+    fleet
+}
+
 fn group(fleet: &Fleet, name: &str, server_id: u32, kind: GroupKind) -> GroupSpec {
     GroupSpec {
         name: GroupName::parse(name).unwrap(),
