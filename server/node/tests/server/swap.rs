@@ -213,6 +213,8 @@ fn either_log_is_enough_for_a_swap_and_passes_it_on() {
                 site.directory().join(format!("db{other}")),
             ));
         }
+        // The identity lists the removed databases if it was saved in time.
+        site.configure(&["--accept-damaged-data", "yes"]);
         site.begin();
         assert_eq!(client_of(&site, &ahead.to_string()).line("GET k"), "new");
     }
