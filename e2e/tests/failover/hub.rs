@@ -13,7 +13,7 @@ use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::{Member, Report};
 use tandem_e2e::story::{Instance, Ledger, Local, Story, Writers};
 
-use super::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, nothing_is_lost};
+use super::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, nothing_is_lost, wait_for_report};
 
 const MEMBERS: [&str; 3] = ["bj", "tj", "sh"];
 
@@ -62,6 +62,14 @@ fn forwarding(from: Instance, to: Instance, key: &str) -> Duration {
     })
     .unwrap();
     begun.elapsed()
+}
+
+/// Waits until another process than `old` is the hub's primary. Voters may elect a restarted one in its own epoch.
+fn wait_for_next_relay(local: &Local, old: &Member) -> Report {
+    wait_for_report(local, "another term of the hub", |report| {
+        let now = report.primary("hub");
+        now.is_ok_and(|it| it.pid.is_some() && it.pid != old.pid)
+    })
 }
 
 /// Checks that nothing is lost, and that no member needed a full resync.

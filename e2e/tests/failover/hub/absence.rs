@@ -7,8 +7,8 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::{Member, send};
 use tandem_e2e::story::{Local, Story, Writers, scaled};
 
-use super::{MEMBERS, PATIENT, manifest, nothing_is_lost_or_copied, of_group};
-use crate::support::{TIMEOUT_FACTOR, signal_all, wait_for_report};
+use super::{MEMBERS, PATIENT, manifest, nothing_is_lost_or_copied, of_group, wait_for_next_relay};
+use crate::support::{TIMEOUT_FACTOR, signal_all};
 
 /// Kills the hub's primary while a member is absent, and then lets the member return.
 fn survive(hub_instances: u8) {
@@ -27,9 +27,7 @@ fn survive(hub_instances: u8) {
     load.write(endpoints[0], 2).unwrap();
     let hub = before.primary("hub").unwrap();
     send(hub.pid.unwrap(), Signal::KILL).unwrap();
-    wait_for_report(&local, "another term of the hub", |report| {
-        report.primary("hub").is_ok_and(|now| now.epoch > hub.epoch)
-    });
+    wait_for_next_relay(&local, hub);
     writers.wait_for_more(500).unwrap();
     signal_all(&away, Signal::CONT);
     let ledger = writers.finish().unwrap();

@@ -6,9 +6,11 @@ use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::{Report, send};
 use tandem_e2e::story::{Story, Writers, binary};
 
-use super::{MEMBERS, cluster, forwarding, nothing_is_lost_or_copied, of_group, writers};
+use super::{
+    MEMBERS, cluster, forwarding, nothing_is_lost_or_copied, of_group, wait_for_next_relay, writers,
+};
 use crate::support::{
-    lose_disk, nothing_is_lost, signal_all, wait_for_report, wait_for_restart, wait_until_restored,
+    lose_disk, nothing_is_lost, signal_all, wait_for_restart, wait_until_restored,
 };
 
 #[test]
@@ -183,10 +185,7 @@ fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
     let second = Writers::start("second", &[endpoint], 2, Pace::default());
     second.wait_for_more(500).unwrap();
     ledger.merge(second.finish().unwrap());
-    let after = wait_for_report(&local, "another hub master", |report| {
-        let epoch = before.primary("hub").unwrap().epoch;
-        report.primary("hub").is_ok_and(|hub| hub.epoch > epoch)
-    });
+    let after = wait_for_next_relay(&local, before.primary("hub").unwrap());
     let id = |report: &Report| report.group("bj").unwrap().server_id;
     assert_eq!(id(&before), id(&after));
     nothing_is_lost(&story, &local, &ledger);
