@@ -163,7 +163,9 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
                 words.push(format!("--link-secret={secret}"));
             }
             if let Ok(port) = std::env::var(RW_PORT_VARIABLE)
-                && !words.iter().any(|word| word.starts_with("--rw-port"))
+                && !words
+                    .iter()
+                    .any(|word| word.split('=').next() == Some("--rw-port"))
             {
                 words.push(format!("--rw-port={port}"));
             }

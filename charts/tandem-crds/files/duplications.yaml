@@ -31,6 +31,9 @@ spec:
     - jsonPath: .status.lagSeconds
       name: Lag
       type: integer
+    - jsonPath: .status.observedAt
+      name: Observed
+      type: date
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
@@ -125,7 +128,8 @@ spec:
                 default: Refuse
                 description: |-
                   Policy for a database that already has data in both clusters. `Refuse` does not start the duplication, unless
-                  the other cluster sets `Merge`. `Merge` merges the data like concurrent writes.
+                  the other cluster sets `Merge`, or one is an unchanged copy of the other. `Merge` merges the data like
+                  concurrent writes.
                 enum:
                 - Refuse
                 - Merge
@@ -158,6 +162,16 @@ spec:
                 - name
                 - secretName
                 type: object
+              share:
+                description: "Definitions that travel with the data: `Users` and `Functions`. Each is shared only if both clusters list it."
+                items:
+                  description: A kind of definitions that clusters can share.
+                  enum:
+                  - Users
+                  - Functions
+                  type: string
+                maxItems: 2
+                type: array
               source:
                 description: The resource in this namespace whose databases are duplicated. It cannot change.
                 properties:
@@ -217,7 +231,7 @@ spec:
             properties:
               conditions:
                 default: []
-                description: The conditions `Ready`, `SwitchingOver` and `WriterMoved`.
+                description: The conditions `Ready`, `SwitchingOver`, `WriterMoved` and `DefinitionsDiffer`.
                 items:
                   description: One condition of a resource.
                   properties:
@@ -322,6 +336,12 @@ spec:
                 description: Age of the oldest write that the other cluster lacks, in seconds.
                 minimum: 0.0
                 type: integer
+              observedAt:
+                default: ""
+                description: |-
+                  Time of the observation, RFC 3339. Updated with every change and at least once a minute: an older
+                  time means that no operator manages the resource.
+                type: string
               observedGeneration:
                 default: 0
                 description: Generation of the resource that this status describes.

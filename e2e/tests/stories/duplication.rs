@@ -6,10 +6,14 @@
 //! absence     pauses, limits, failovers, keys
 //! checks      limits, damage, comparison
 //! writer      switchovers
+//! returning   initial writers, reconnection without a merge, the port of a standby
+//! sharing     users and functions
 //! ```
 
 mod absence;
 mod checks;
 mod exchange;
+mod returning;
+mod sharing;
 pub(crate) mod site;
 mod writer;

@@ -45,6 +45,7 @@ pub const ALL_PARTITIONS: &str =
     printcolumn(name = "Remote", type_ = "string", json_path = ".spec.remote.name"),
     printcolumn(name = "Writer", type_ = "string", json_path = ".status.writer"),
     printcolumn(name = "Lag", type_ = "integer", json_path = ".status.lagSeconds"),
+    printcolumn(name = "Observed", type_ = "date", json_path = ".status.observedAt"),
     printcolumn(
         name = "Age",
         type_ = "date",
@@ -107,7 +108,8 @@ pub struct DuplicationSpec {
     pub state: State,
 
     /// Policy for a database that already has data in both clusters. `Refuse` does not start the duplication, unless
-    /// the other cluster sets `Merge`. `Merge` merges the data like concurrent writes.
+    /// the other cluster sets `Merge`, or one is an unchanged copy of the other. `Merge` merges the data like
+    /// concurrent writes.
     #[serde(default)]
     pub on_existing: OnExisting,
 
@@ -115,6 +117,11 @@ pub struct DuplicationSpec {
     /// and copies the current data instead.
     #[serde(default)]
     pub fail_mode: FailMode,
+
+    /// Definitions that travel with the data: `Users` and `Functions`. Each is shared only if both clusters list it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 2))]
+    pub share: Vec<Share>,
 
     /// Limits of the log that is kept for the other cluster. If they are exceeded, all data is copied again.
     #[serde(default)]
@@ -138,6 +145,7 @@ impl DuplicationSpec {
             state: State::default(),
             on_existing: OnExisting::default(),
             fail_mode: FailMode::default(),
+            share: Vec::new(),
             keep: Keep::default(),
         }
     }
@@ -262,6 +270,15 @@ pub enum FailMode {
     Slow,
     /// The pending log is skipped, and the current data is copied instead.
     Skip,
+}
+
+/// A kind of definitions that clusters can share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Share {
+    /// The users of `ACL SETUSER`, except the default user.
+    Users,
+    /// The libraries of `FUNCTION LOAD`.
+    Functions,
 }
 
 /// Limits of the log that is kept for another cluster.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
+use tandem_api::duplication::Share;
 use tandem_api::{GroupName, InstanceName};
 use tandem_operator_core::tools::restore::Selection;
 use tandem_plan::duplication::{Invitation, check_cluster_name};
@@ -298,8 +299,11 @@ pub struct Invite {
     /// Start even if both clusters have data, and merge it
     #[arg(long)]
     pub merge: bool,
+    /// Definitions that travel with the data, separated by commas [default: none]
+    #[arg(long, value_name = "users,functions", value_delimiter = ',', value_parser = share)]
+    pub share: Vec<Share>,
     /// Generate a new key and print only the Secret. The previous key stays valid
-    #[arg(long, conflicts_with_all = ["local", "writer", "merge"])]
+    #[arg(long, conflicts_with_all = ["local", "writer", "merge", "share"])]
     pub renew: bool,
     /// Use this manifest of `tandem local` in place of Kubernetes, and append to it
     #[arg(long, value_name = "FILE")]
@@ -307,6 +311,14 @@ pub struct Invite {
     /// Time to wait for the address of the Service
     #[arg(long, default_value = "5m", value_parser = seconds)]
     pub timeout: Duration,
+}
+
+fn share(text: &str) -> Result<Share, &'static str> {
+    match text {
+        "users" => Ok(Share::Users),
+        "functions" => Ok(Share::Functions),
+        _ => Err("must be `users` or `functions`"),
+    }
 }
 
 fn cluster_name(text: &str) -> Result<String, &'static str> {

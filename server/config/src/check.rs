@@ -31,6 +31,7 @@ pub(crate) fn check(config: &Config, origin: &dyn Fn(&str) -> Option<Origin>) ->
     let results = [
         check_clients(config),
         check_ports(config),
+        check_rw_port(config),
         check_external(config),
         check_tls(config),
         check_passwords(config, origin),
@@ -117,6 +118,17 @@ fn check_ports(config: &Config) -> Result<(), Contradiction> {
                 config.sentinel_port
             ),
             "give Sentinel clients a port of their own, such as 26379",
+        );
+    }
+    Ok(())
+}
+
+fn check_rw_port(config: &Config) -> Result<(), Contradiction> {
+    if config.rw_port_writer_only && config.rw_port.is_none() {
+        return refuse(
+            &["rw-port-writer-only"],
+            "`rw-port-writer-only` is set, and there is no `rw-port`".to_owned(),
+            "set both, or neither",
         );
     }
     Ok(())

@@ -53,6 +53,8 @@ pub struct Config {
     pub unixsocketperm: u32,
     /// Port for the clients of the Service `-rw`; `Some(0)` lets the system choose one.
     pub rw_port: Option<u16>,
+    /// Whether the `rw-port` refuses clients while another cluster writes all duplicated databases.
+    pub rw_port_writer_only: bool,
     /// Port for clients that speak the Sentinel protocol; 0 for none.
     pub sentinel_port: u16,
     /// Name under which those clients ask for the master.
@@ -310,6 +312,7 @@ impl Default for Config {
             unixsocket: None,
             unixsocketperm: 0,
             rw_port: None,
+            rw_port_writer_only: false,
             sentinel_port: 0,
             sentinel_master_name: "mymaster".to_owned(),
             external_port_offset: 0,

@@ -307,6 +307,7 @@ fn unusual() -> Config {
         stream-node-max-entries 7\nstream-node-max-bytes 1kb\nextended-replies yes\nrepl-backlog-size 1mb\n\
         unixsocket s\nunixsocketperm 770\ndaemonize yes\nsupervised auto\npidfile p\nmasteruser u\nsync-window-size 1\n\
         external-port-offset 10\nexternal-address a.example 1 2 3\n\
+        rw-port-writer-only yes\n\
         rw-port 9124\nsentinel-port 9123\nsentinel-master-name m\nmetrics-port 9121\nmetrics-bind 10.0.0.2\n\
         replica-priority 0\nreplica-serve-stale-data no\nreplica-read-only no\n\
         replica-announce-ip x.example\nreplica-announce-port 7003\nrepl-timeout 61\n\

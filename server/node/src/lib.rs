@@ -12,7 +12,7 @@
 //! feed          snapshots and writes for Redis servers that follow this one
 //! state         shared state: server, sessions, turns, scripts
 //! quorum        promotions in quorum mode
-//! moves         partitions that arrive from other shards, and leave for them
+//! moves         partitions that arrive from other shards, and leave for them; shared definitions
 //! import        replication from Redis, and RDB files
 //! report        INFO, TANDEM STATUS, metrics and probes
 //! commands      admission and execution of commands

@@ -12,6 +12,7 @@ pub(crate) mod rw_route;
 pub(crate) mod save_conflicts;
 pub(crate) mod schedule;
 pub(crate) mod scrub;
+pub(crate) mod standby;
 mod sweep;
 mod throttle;
 pub(crate) mod time_index;

@@ -10,6 +10,7 @@
 
 pub(crate) mod announce;
 mod arrive;
+pub(crate) mod clusters;
 mod definitions;
 mod earlier;
 pub(crate) mod leave;

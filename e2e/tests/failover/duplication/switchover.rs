@@ -2,9 +2,11 @@
 
 use std::time::Instant;
 
-use tandem_e2e::story::Story;
+use tandem_e2e::client::wait_for;
+use tandem_e2e::story::{Story, wait_until_equal};
 
 use super::{Site, nothing_is_lost};
+use crate::support::HEAL_TIMEOUT;
 
 fn wait_for_writer(sites: [&Site; 2], name: &str) {
     for site in sites {
@@ -83,6 +85,56 @@ fn one_edit_moves_the_writer_and_force_does_not_wait_for_the_previous_one() {
     nothing_is_lost(&story, &[&bj, &tj], [at_bj, at_tj]);
     assert_read_only(&bj);
     assert_eq!(tj.copies(), copies);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_standby_has_the_users_closes_rw_and_returns_after_its_object_was_deleted() {
+    let _story = Story::begin();
+    let spec = r#"replicasPerMaster: 0, config: {rw-port-writer-only: "yes"}"#;
+    let (bj, tj) = (
+        Site::start("DoubleMaster", spec),
+        Site::start("DoubleMaster", spec),
+    );
+    let at_tj = tj.local.service("b").unwrap();
+    bj.rw.ask::<()>(&["SET", "balance", "500"]).unwrap();
+    bj.rw
+        .ask::<()>(&["ACL", "SETUSER", "app", "on", ">secret"])
+        .unwrap();
+    let without = std::fs::read_to_string(&tj.file).unwrap();
+    let line = bj.line();
+    line.cut();
+    bj.invite(&tj, &line, "--writer bj --share users,functions");
+    let with = std::fs::read_to_string(&tj.file).unwrap();
+    let wait_for_rw = |site: &Site, answers: bool| {
+        let is_reached = || Ok((site.rw.ask::<()>(&["PING"]).is_ok() == answers).then_some(()));
+        wait_for("-rw", HEAL_TIMEOUT, is_reached).unwrap();
+    };
+    wait_for_writer([&bj, &tj], "bj");
+    wait_for_rw(&tj, false);
+    line.heal();
+    tj.wait_for("Streaming");
+    tj.wait_for("Equal");
+    assert_read_only(&tj);
+    tj.local.wait_until_ready().unwrap();
+
+    tj.edit(|_| without);
+    wait_for_rw(&tj, true);
+    bj.rw.ask::<()>(&["INCR", "balance"]).unwrap();
+    tj.edit(|_| with);
+    tj.wait_for("Streaming");
+    wait_until_equal(&[bj.rw, at_tj], HEAL_TIMEOUT).unwrap();
+    wait_for_rw(&tj, false);
+
+    line.cut();
+    tj.edit(|text| {
+        text.replace("writer: bj", "writer: tj")
+            .replace("force: false", "force: true")
+    });
+    wait_for_rw(&tj, true);
+    tj.rw.ask::<()>(&["AUTH", "app", "secret"]).unwrap();
+    line.heal();
+    wait_for_rw(&bj, false);
 }
 
 #[test]

@@ -115,6 +115,13 @@ impl Site {
         Ok(id)
     }
 
+    /// Duplicates database 0 with this cluster as its initial writer, and waits until both sides are streaming.
+    pub(crate) fn lead(&self, other: &Self) -> Result<()> {
+        other.run(&format!("DUP ADD 0 {0} WRITER {0}", self.name))?;
+        self.duplicate(other, &format!("WRITER {}", self.name))
+            .map(drop)
+    }
+
     /// Returns the status of the newest duplication.
     pub(crate) fn status(&self) -> Result<DuplicationStatus> {
         let mut cluster = self.at().status()?.cluster.context("no cluster")?;

@@ -11,10 +11,10 @@ use tandem_proto::value::Value;
 use super::site::{Site, ask};
 use crate::stage::{TIMEOUT, replica_of, replica_with_id, wait_for_value};
 
-const CLOSED: &str = "written in another cluster";
+pub(super) const CLOSED: &str = "written in another cluster";
 
 /// Repeats a command until it is accepted.
-fn insist(site: &Site, command: &str) -> Result<()> {
+pub(super) fn insist(site: &Site, command: &str) -> Result<()> {
     wait_for(command, TIMEOUT, || site.run(command).map(Some))
 }
 

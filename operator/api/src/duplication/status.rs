@@ -13,7 +13,11 @@ pub struct DuplicationStatus {
     /// Generation of the resource that this status describes.
     #[serde(default)]
     pub observed_generation: i64,
-    /// The conditions `Ready`, `SwitchingOver` and `WriterMoved`.
+    /// Time of the observation, RFC 3339. Updated with every change and at least once a minute: an older
+    /// time means that no operator manages the resource.
+    #[serde(default)]
+    pub observed_at: String,
+    /// The conditions `Ready`, `SwitchingOver`, `WriterMoved` and `DefinitionsDiffer`.
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
     #[serde(default)]
     pub conditions: Vec<Condition>,

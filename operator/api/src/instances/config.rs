@@ -122,7 +122,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 54] = [
+pub const LIVE_KEYS: [LiveKey; 55] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -167,6 +167,7 @@ pub const LIVE_KEYS: [LiveKey; 54] = [
     live_with_alias("replica-priority", "slave-priority", "100"),
     live_with_alias("replica-read-only", "slave-read-only", "yes"),
     live_with_alias("replica-serve-stale-data", "slave-serve-stale-data", "yes"),
+    live("rw-port-writer-only", "no"),
     live_with_alias(
         "slowlog-log-slower-than",
         "commandlog-execution-slower-than",

@@ -7,6 +7,9 @@ use tandem_plan::fleet::{InvalidSpec, check_config};
 use tandem_plan::{Obstacle, ObstacleKind};
 use tandem_proto::words;
 
+/// Stands for the `rw-port` that every runtime gives its servers, unless a later argument removes it.
+pub(super) const RW_PORT_ARGUMENT: &str = "--rw-port=auto";
+
 /// A map cannot repeat this directive, so its value has the words of all its lines.
 const RENAME_COMMAND: &str = "rename-command";
 /// Commands that the operator, its Jobs and other instances send.
@@ -31,7 +34,7 @@ pub fn separate(
     config: &BTreeMap<String, String>,
 ) -> (BTreeMap<String, String>, Vec<SettingError>) {
     let mut accepted: BTreeMap<String, String> = BTreeMap::new();
-    let mut checked: Vec<String> = Vec::new();
+    let mut checked = vec![RW_PORT_ARGUMENT.to_owned()];
     let mut refused = Vec::new();
     for (key, value) in config {
         let one = BTreeMap::from([(key.clone(), value.clone())]);

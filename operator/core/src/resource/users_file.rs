@@ -39,7 +39,8 @@ pub fn copy_of(fleet: &Fleet, secret: &str, file: Option<&[u8]>) -> Result<Vec<u
 /// Returns the text of a file that the instances accept.
 fn validate(fleet: &Fleet, file: &[u8]) -> Result<Vec<u8>, acl_file::Error> {
     // The rules depend on `acl-pubsub-default`, and a managed instance reserves the default user.
-    let arguments = server_config::arguments(&fleet.config);
+    let mut arguments = vec![server_config::RW_PORT_ARGUMENT.to_owned()];
+    arguments.extend(server_config::arguments(&fleet.config));
     let mut config = Config::parse(None, &arguments).unwrap_or_default();
     config.boot_role = BootRole::Resume;
     let text = acl_file::decode(Path::new(KEY), file)?;

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::announce;
 use super::dispatch::Shared;
 use super::metrics::Metrics;
-use super::publish::{patch, without_numbers};
+use super::publish::{HEARTBEAT, patch, without_numbers};
 use crate::cache::store::Key;
 use crate::watch::decoded::Decoded;
 use crate::watch::duplications::WatchedDuplication;
@@ -152,9 +152,7 @@ async fn write_status(
         if let Some(ready) = status.condition("Ready") {
             state.set(&ready.reason);
         }
-        let is_due = written_at.elapsed() >= COUNTERS_INTERVAL
-            || without_counters(&status) != without_counters(&written);
-        if status == written || !is_due {
+        if !is_due(&status, &written, written_at.elapsed()) {
             continue;
         }
         match Box::pin(patch(&api, &name, &status)).await {
@@ -177,8 +175,26 @@ fn without_source(object: &Duplication) -> Report {
     Report::new(object, Some(("NoSource", message)), unix_ms())
 }
 
+/// Whether a status has to replace the one that was written `age` ago.
+fn is_due(status: &DuplicationStatus, written: &DuplicationStatus, age: Duration) -> bool {
+    if age >= HEARTBEAT {
+        status != written
+    } else if age >= COUNTERS_INTERVAL {
+        without_time(status) != without_time(written)
+    } else {
+        without_counters(status) != without_counters(written)
+    }
+}
+
+fn without_time(status: &DuplicationStatus) -> DuplicationStatus {
+    DuplicationStatus {
+        observed_at: String::new(),
+        ..status.clone()
+    }
+}
+
 fn without_counters(status: &DuplicationStatus) -> DuplicationStatus {
-    let mut status = status.clone();
+    let mut status = without_time(status);
     status.lag_seconds = 0;
     for condition in &mut status.conditions {
         condition.message = without_numbers(&condition.message);
@@ -188,4 +204,24 @@ fn without_counters(status: &DuplicationStatus) -> DuplicationStatus {
         database.confirmed = database.confirmed.map(|_| 0);
     }
     status
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_time_of_an_unchanged_status_is_written_once_a_minute() {
+        let written = DuplicationStatus::default();
+        let mut status = DuplicationStatus {
+            observed_at: "later".into(),
+            ..written.clone()
+        };
+        let due = |status: &DuplicationStatus| {
+            [1, 10, 60].map(|age| is_due(status, &written, Duration::from_secs(age)))
+        };
+        assert_eq!(due(&status), [false, false, true]);
+        status.lag_seconds = 1;
+        assert_eq!(due(&status), [false, true, true]);
+    }
 }

@@ -28,7 +28,7 @@ use crate::runtime::encryption;
 use crate::watch::decoded::Decoded;
 
 /// Interval between writes that update only times, ages and positions.
-const HEARTBEAT: Duration = Duration::from_mins(1);
+pub(super) const HEARTBEAT: Duration = Duration::from_mins(1);
 /// Minimum interval between writes that update the lag.
 const LAG_PAUSE: Duration = Duration::from_secs(3);
 /// Minimum interval between writes that update the progress of a transfer.

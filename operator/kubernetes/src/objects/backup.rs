@@ -12,7 +12,7 @@ use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_operator_core::tools::compare::EXIT_DIFFERENT;
 use tandem_operator_core::tools::restore::IF_MISSING_VARIABLE;
 use tandem_plan::fleet::Template;
-use tandem_plan::suffix::{SUFFIX_ARCHIVE, SUFFIX_RW};
+use tandem_plan::suffix::{SUFFIX_ARCHIVE, SUFFIX_RO, SUFFIX_RW};
 
 use super::meta::{meta, meta_with};
 use super::pod::{self, CERTIFICATE};
@@ -36,10 +36,22 @@ const DEADLINE_SECONDS: u32 = 23 * 3600;
 const CPU_REQUEST_MILLIS: u64 = 100;
 const CPU_LIMIT_MILLIS: u64 = 500;
 
+/// Returns the suffix of the Service from which backups are taken. `-rw` may refuse connections in a standby, except
+/// in a shard, where it still serves tools.
+fn source_suffix(desired: &Desired) -> &'static str {
+    let setting = desired.valid.config.get("rw-port-writer-only");
+    let may_refuse = setting.is_some_and(|value| value.eq_ignore_ascii_case("yes"));
+    if may_refuse && !desired.valid.is_shard() {
+        SUFFIX_RO
+    } else {
+        SUFFIX_RW
+    }
+}
+
 pub(super) fn schedule(desired: &Desired) -> Option<CronJob> {
     let backup = desired.valid.backup.as_ref()?;
     let arguments = ["backup".into(), format!("--keep={}", backup.keep)];
-    let pod = pod_template(desired, backup, SUFFIX_RW, &arguments)?;
+    let pod = pod_template(desired, backup, source_suffix(desired), &arguments)?;
     let name = names::backup(desired.valid.name.as_str());
     cron_job(desired, &name, BACKUP_OF, backup.schedule.as_deref(), &pod)
 }
@@ -53,7 +65,7 @@ pub(super) fn verification(desired: &Desired) -> Option<CronJob> {
     let suffix = if backup.archive {
         SUFFIX_ARCHIVE
     } else {
-        SUFFIX_RW
+        source_suffix(desired)
     };
     let mut pod = pod_template(desired, backup, suffix, &arguments)?;
     if let Some(name) = &verify.scratch_claim_name {

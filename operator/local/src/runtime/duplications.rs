@@ -27,6 +27,16 @@ pub fn read_duplications(layout: &Layout) -> DuplicationStatuses {
     read.ok().flatten().unwrap_or_default()
 }
 
+/// Returns the statuses without the seconds of their observation, which alone are no reason to write the file.
+fn to_the_minute(statuses: &DuplicationStatuses) -> DuplicationStatuses {
+    let mut statuses = statuses.clone();
+    for status in statuses.values_mut() {
+        let seconds = status.observed_at.rfind(':').unwrap_or(0);
+        status.observed_at.truncate(seconds);
+    }
+    statuses
+}
+
 #[derive(Debug)]
 pub(crate) struct Remotes {
     declared: Mutex<Declared>,
@@ -61,7 +71,7 @@ impl Remotes {
             .map(|report| (report.name, report.status));
         let latest: DuplicationStatuses = latest.collect();
         let mut statuses = self.statuses.lock();
-        if *statuses == latest {
+        if to_the_minute(&statuses) == to_the_minute(&latest) {
             return Ok(());
         }
         *statuses = latest;

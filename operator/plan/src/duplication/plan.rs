@@ -206,6 +206,7 @@ impl Planner {
             let pending = (!switches.is_empty()).then_some(why);
             report.describe_writer(&spec.writer, found, pending, now_ms);
         }
+        report.describe_definitions(spec, found, now_ms);
         plan.reports.push(report);
     }
 

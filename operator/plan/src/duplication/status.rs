@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use tandem_api::condition::rfc3339;
-use tandem_api::duplication::{DatabaseStatus, DuplicationStatus};
+use tandem_api::duplication::{DatabaseStatus, DuplicationSpec, DuplicationStatus};
 use tandem_api::{Condition, ConditionStatus, Duplication};
 use tandem_proto::status::duplication::{self as server, Phase};
 use tandem_proto::{Code, Refusal};
 
 use super::gateway::RemoteView;
-use super::wanted::{Problem, Wanted};
+use super::wanted::{Problem, Wanted, shares};
 use super::writer;
 use crate::events::{Event, Reason};
 
@@ -143,6 +143,7 @@ impl Report {
             events: Vec::new(),
         };
         report.status.observed_generation = object.metadata.generation.unwrap_or(1);
+        report.status.observed_at = rfc3339(now_ms);
         let event = match &problem {
             None => Reason::DuplicationReady,
             Some(("Starting" | "Copying" | "Paused", _)) => Reason::DuplicationWaiting,
@@ -151,7 +152,13 @@ impl Report {
         let is_ready = problem.is_none();
         let flows = || format!("Writes are duplicated with {}", object.spec.remote.name);
         let why = problem.unwrap_or_else(|| ("Streaming", flows()));
-        report.set("Ready", is_ready, why, Some(event), now_ms);
+        report.set(
+            "Ready",
+            ConditionStatus::of(is_ready),
+            why,
+            Some(event),
+            now_ms,
+        );
         report
     }
 
@@ -184,7 +191,7 @@ impl Report {
         }
         self.set(
             "SwitchingOver",
-            is_switching,
+            ConditionStatus::of(is_switching),
             progress.unwrap_or(settled),
             None,
             now_ms,
@@ -198,11 +205,60 @@ impl Report {
         } else {
             ("AsSpecified", String::new())
         };
-        self.set("WriterMoved", is_moved, why, None, now_ms);
+        self.set(
+            "WriterMoved",
+            ConditionStatus::of(is_moved),
+            why,
+            None,
+            now_ms,
+        );
+    }
+
+    /// Sets the condition that says whether the users or functions of the two clusters differ.
+    pub(super) fn describe_definitions(
+        &mut self,
+        spec: &DuplicationSpec,
+        found: &RemoteView<'_>,
+        now_ms: u64,
+    ) {
+        let remote = &spec.remote.name;
+        let (status, why) = match found.remote.and_then(|it| it.differing.as_ref()) {
+            None => {
+                let message =
+                    format!("{remote} is not connected, or a gateway runs a release up to 0.2.0");
+                (ConditionStatus::Unknown, ("NotCompared", message))
+            }
+            Some(kinds) if kinds.is_empty() => (ConditionStatus::False, ("Equal", String::new())),
+            Some(kinds) => {
+                let names: Vec<_> = kinds.iter().map(|kind| kind.as_str()).collect();
+                let names = names.join(" and ");
+                let (reason, remedy) = if kinds.is_subset(&shares(spec)) {
+                    (
+                        "NotMerged",
+                        "if that lasts, check spec.share there, and the users in the configuration of both",
+                    )
+                } else {
+                    (
+                        "NotShared",
+                        "list them in spec.share of both clusters, or define them in both",
+                    )
+                };
+                let message = format!("The {names} differ from those of {remote}; {remedy}");
+                (ConditionStatus::True, (reason, message))
+            }
+        };
+        self.set("DefinitionsDiffer", status, why, None, now_ms);
     }
 
     /// Sets a condition. A new reason causes `event`.
-    fn set(&mut self, kind: &str, holds: bool, why: Problem, event: Option<Reason>, now_ms: u64) {
+    fn set(
+        &mut self,
+        kind: &str,
+        status: ConditionStatus,
+        why: Problem,
+        event: Option<Reason>,
+        now_ms: u64,
+    ) {
         let (reason, message) = why;
         if self
             .status
@@ -215,7 +271,7 @@ impl Report {
         let conditions = &mut self.status.conditions;
         let condition = Condition {
             kind: kind.into(),
-            status: ConditionStatus::of(holds),
+            status,
             reason: reason.into(),
             message,
             observed_generation: self.status.observed_generation,

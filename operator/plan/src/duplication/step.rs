@@ -1,8 +1,10 @@
 //! Commands for the gateway. Each one can be repeated; a forced writer then counts as forced again.
 
+use std::collections::BTreeSet;
+
 use tandem_api::duplication::ANY;
 use tandem_proto::Refusal;
-use tandem_proto::status::duplication::{FailMode, Terms};
+use tandem_proto::status::duplication::{DefinitionKind, FailMode, Terms};
 
 use super::invitation::SharedKey;
 
@@ -15,12 +17,16 @@ pub enum Command {
     Remote(Vec<SharedKey>, Vec<(String, u16)>),
     /// Removes the remote from the address book.
     Forget,
+    /// Replaces the definitions that are shared with the remote.
+    Share(BTreeSet<DefinitionKind>),
     /// Creates a duplication, or updates its terms.
     Add {
         /// Definition of the duplication.
         terms: Terms,
         /// Whether it is created paused.
         is_paused: bool,
+        /// The cluster that a new duplication takes for the writer.
+        initial_writer: Option<String>,
     },
     /// Resumes the duplication with this database and id.
     Start(u32, u64),
@@ -69,8 +75,16 @@ impl DuplicationStep {
                 format!("REMOTE {remote}")
             }
             Command::Forget => format!("FORGET {remote}"),
-            Command::Add { terms, is_paused } => format!(
-                "ADD {} {remote} TARGET {} DIRECTION {} {} KEEPBYTES {} KEEPSECONDS {} {} {}",
+            Command::Share(kinds) => {
+                more.extend(kinds.iter().map(|kind| kind.as_str().into()));
+                format!("SHARE {remote}")
+            }
+            Command::Add {
+                terms,
+                is_paused,
+                initial_writer,
+            } => format!(
+                "ADD {} {remote} TARGET {} DIRECTION {} {} KEEPBYTES {} KEEPSECONDS {} {} {} {} {}",
                 terms.database,
                 terms.target,
                 terms.direction.as_str(),
@@ -80,6 +94,8 @@ impl DuplicationStep {
                 // The default is omitted, because older servers do not know the option.
                 flag("FAILMODE skip", terms.fail_mode == FailMode::Skip),
                 flag("FREEZED", *is_paused),
+                flag("WRITER", initial_writer.is_some()),
+                initial_writer.as_deref().unwrap_or_default(),
             ),
             Command::Start(database, id) => format!("START {database} {id}"),
             Command::Pause(database, id) => format!("PAUSE {database} {id}"),

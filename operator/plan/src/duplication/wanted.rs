@@ -1,16 +1,19 @@
 //! Turns objects and external members into wanted remotes, and those into the missing commands.
 
+use std::collections::BTreeSet;
+
 use tandem_api::Duplication;
 use tandem_api::duplication::{
-    ALL_PARTITIONS, ANY, Dial, Direction, DuplicationSpec, FailMode, OnExisting, State,
+    ALL_PARTITIONS, ANY, Dial, Direction, DuplicationSpec, FailMode, OnExisting, Share, State,
 };
 use tandem_api::instances::bytes;
-use tandem_proto::status::duplication::{self as server, Phase, Terms};
+use tandem_proto::status::duplication::{self as server, DefinitionKind, Phase, Terms};
 
 use super::declared::Declared;
 use super::gateway::RemoteView;
 use super::invitation::{Invitation, SharedKey, check_cluster_name};
 use super::step::Command;
+use super::writer;
 use crate::fleet::{Fleet, check_size};
 
 const DATABASES_DEFAULT: u32 = 16;
@@ -192,8 +195,12 @@ impl Wanted<'_> {
             let known = found.database(terms.database);
             // The server refuses another target or direction, and the status shows its answer.
             if known.is_none_or(|known| known.terms != *terms) {
-                let terms = terms.clone();
-                commands.push(Command::Add { terms, is_paused });
+                let initial_writer = writer::initial(self.spec, found);
+                commands.push(Command::Add {
+                    terms: terms.clone(),
+                    is_paused,
+                    initial_writer: initial_writer.filter(|_| known.is_none()),
+                });
             }
             if let Some(known) = known.filter(|known| (known.phase == Phase::Paused) != is_paused) {
                 let command = if is_paused {
@@ -204,6 +211,20 @@ impl Wanted<'_> {
                 commands.push(command(terms.database, known.id));
             }
         }
+        let shares = shares(self.spec);
+        let known = found.remote.map(|it| it.shares.clone()).unwrap_or_default();
+        if shares != known {
+            commands.push(Command::Share(shares));
+        }
         commands
     }
+}
+
+/// Returns the definitions that a specification agrees to share.
+pub(super) fn shares(spec: &DuplicationSpec) -> BTreeSet<DefinitionKind> {
+    let kind = |share: &Share| match share {
+        Share::Users => DefinitionKind::Users,
+        Share::Functions => DefinitionKind::Functions,
+    };
+    spec.share.iter().map(kind).collect()
 }

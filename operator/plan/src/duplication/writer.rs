@@ -7,6 +7,7 @@
 use tandem_api::duplication::{ANY, DatabaseStatus, DuplicationSpec};
 use tandem_proto::status::duplication::{DuplicationStatus, WriterStatus};
 
+use super::gateway::RemoteView;
 use super::step::{Command, Outcome};
 
 /// Returns the name of the writer, as in `spec.writer`.
@@ -17,6 +18,18 @@ pub(super) fn name(writer: &WriterStatus) -> &str {
 /// Whether the writer was ever set, even if to `Any`.
 fn was_chosen(writer: &WriterStatus) -> bool {
     writer.cluster.is_some() || writer.epoch > 0
+}
+
+/// Whether an object names another writer than some of its databases have.
+fn is_outdated(spec: &DuplicationSpec, all: &[&DuplicationStatus]) -> bool {
+    let mut writers = all.iter().map(|one| &one.writer);
+    writers.any(|writer| was_chosen(writer) && name(writer) != spec.writer)
+}
+
+/// Returns the writer with which a new database is added. The servers let every appointment override it.
+pub(super) fn initial(spec: &DuplicationSpec, found: &RemoteView<'_>) -> Option<String> {
+    let is_named = spec.writer != ANY && !is_outdated(spec, &found.duplications);
+    (is_named && found.accepts_initial_writer).then(|| spec.writer.clone())
 }
 
 /// Returns the command that is due for a database, or records in `status` that there is none.
@@ -50,8 +63,7 @@ pub(super) fn plan(
         status.observed_force = spec.force;
         let is_first = !was_chosen(&found.writer);
         // An outdated object would give a new database another writer than the others have.
-        let mut writers = all.iter().map(|one| &one.writer);
-        if is_first && writers.any(|writer| was_chosen(writer) && name(writer) != spec.writer) {
+        if is_first && is_outdated(spec, all) {
             return None;
         }
         (is_first, false)

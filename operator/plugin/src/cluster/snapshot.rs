@@ -16,6 +16,19 @@ use crate::error::Error;
 /// Age at which a status is stale. The operator writes it at least once a minute, and clocks may differ.
 const STALE: Duration = Duration::from_mins(3);
 
+/// Whether a status with this time of observation is older than [`STALE`].
+pub(crate) fn is_stale(observed_at: &str) -> bool {
+    let seen: Option<Timestamp> = observed_at.parse().ok();
+    seen.is_some_and(|at| Timestamp::now().duration_since(at).unsigned_abs() > STALE)
+}
+
+/// Returns the warning for a stale status.
+pub(crate) fn not_managed(observed_at: &str) -> String {
+    format!(
+        "NOT MANAGED since {observed_at}: the operator is not running or does not watch this namespace."
+    )
+}
+
 /// The claim of a slot.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -124,9 +137,7 @@ impl Snapshot {
             let since = cluster.leaderless_since(lease).await;
             snapshot.no_operator_since = since.map(|at| format!("{at:.0}"));
         }
-        let seen: Option<Timestamp> = snapshot.status.observed_at.parse().ok();
-        snapshot.is_stale =
-            seen.is_some_and(|at| Timestamp::now().duration_since(at).unsigned_abs() > STALE);
+        snapshot.is_stale = is_stale(&snapshot.status.observed_at);
         Ok(snapshot)
     }
 
@@ -138,10 +149,7 @@ impl Snapshot {
     pub(crate) fn warning(&self) -> Option<String> {
         let seen = &self.status.observed_at;
         let Some(since) = &self.no_operator_since else {
-            let text = format!(
-                "NOT MANAGED since {seen}: the operator is not running or does not watch this namespace.\n"
-            );
-            return self.is_stale.then_some(text);
+            return self.is_stale.then(|| not_managed(seen) + "\n");
         };
         let lease = self.status.operator_lease.as_deref().unwrap_or_default();
         let (namespace, _) = lease.split_once('/').unwrap_or_default();

@@ -10,9 +10,10 @@ use tandem_proto::status::duplication::Phase;
 use super::status::print;
 use crate::args::Dups;
 use crate::cluster::api::Cluster;
+use crate::cluster::snapshot::{is_stale, not_managed};
 use crate::error::Error;
 
-const HEAD: [&str; 10] = [
+const HEAD: [&str; 11] = [
     "NAME",
     "SOURCE",
     "REMOTE",
@@ -23,6 +24,7 @@ const HEAD: [&str; 10] = [
     "CONFIRMED",
     "PENDING",
     "LAG",
+    "OBSERVED",
 ];
 
 #[derive(Debug, Serialize)]
@@ -30,6 +32,8 @@ struct Row<'a> {
     name: String,
     resource: &'a str,
     remote: &'a str,
+    #[serde(rename = "observedAt")]
+    observed_at: &'a str,
     #[serde(flatten)]
     database: &'a DatabaseStatus,
 }
@@ -42,6 +46,8 @@ struct Listing<'a> {
     unfinished: usize,
     /// Objects that are not ready, each with the reason.
     not_ready: Vec<String>,
+    /// Objects whose status is out of date, or whose clusters have different users or functions.
+    warnings: Vec<String>,
 }
 
 pub(crate) async fn run(cluster: &Cluster, options: &Dups) -> Result<(), Error> {
@@ -73,9 +79,20 @@ fn list<'a>(objects: &'a [Duplication], options: &Dups) -> Listing<'a> {
             Some(ready) => listing.not_ready.push(format!("{name}: {}", ready.message)),
             None => listing.not_ready.push(format!("{name}: no status yet")),
         }
+        let observed_at = status.map_or("", |status| &status.observed_at);
+        let is_stale = is_stale(observed_at);
+        if is_stale {
+            let warning = not_managed(observed_at);
+            listing.warnings.push(format!("{name}: {warning}"));
+        }
+        let differ = status.and_then(|status| status.condition("DefinitionsDiffer"));
+        if let Some(differ) = differ.filter(|it| it.status == tandem_api::ConditionStatus::True) {
+            listing.warnings.push(format!("{name}: {}", differ.message));
+        }
         for database in status.into_iter().flat_map(|status| &status.databases) {
-            let is_unfinished =
-                database.status != Phase::Log.as_str() || database.pending > options.gap;
+            let is_unfinished = is_stale
+                || database.status != Phase::Log.as_str()
+                || database.pending > options.gap;
             listing.total += 1;
             listing.unfinished += usize::from(is_unfinished);
             if is_unfinished || !options.unfinished {
@@ -83,6 +100,7 @@ fn list<'a>(objects: &'a [Duplication], options: &Dups) -> Listing<'a> {
                     name: name.clone(),
                     resource: &object.spec.source.name,
                     remote: &object.spec.remote.name,
+                    observed_at,
                     database,
                 });
             }
@@ -108,11 +126,13 @@ fn render(listing: &Listing<'_>) -> String {
                 .map_or("-".into(), |count| count.to_string()),
             database.pending.to_string(),
             format!("{}s", database.lag_seconds),
+            row.observed_at.into(),
         ]
     }));
     let totals = format!("{} of {} unfinished", listing.unfinished, listing.total);
     let mut lines = vec![view::align(&rows), totals];
     lines.extend_from_slice(&listing.not_ready);
+    lines.extend_from_slice(&listing.warnings);
     lines.join("\n") + "\n"
 }
 
@@ -122,6 +142,29 @@ mod tests {
 
     use super::*;
     use crate::args::Output;
+
+    #[test]
+    fn a_status_that_no_operator_renews_has_a_warning_and_counts_as_unfinished() {
+        let object = json!({
+            "metadata": {"name": "d"},
+            "spec": {"source": {"kind": "DoubleMaster", "name": "dm"}, "remote": {"name": "tj", "secretName": "s"}},
+            "status": {"observedAt": "2020-01-01T00:00:00.000Z", "databases": [{"status": "DS_LOG"}]},
+        });
+        let objects = [serde_json::from_value(object).unwrap()];
+        let options = Dups {
+            gap: 0,
+            unfinished: false,
+            output: Output::Table,
+        };
+        let text = render(&list(&objects, &options));
+        for part in [
+            "OBSERVED\n",
+            "\n1 of 1 unfinished\n",
+            "\nd: NOT MANAGED since 2020-01-01T00:00:00.000Z: ",
+        ] {
+            assert!(text.contains(part), "{text}");
+        }
+    }
 
     #[test]
     fn a_database_is_unfinished_beyond_the_gap_or_before_the_log_phase() {

@@ -77,6 +77,13 @@ pub(super) static KEYS: &[Key] = &[
         |c| show::rw_port(c.rw_port)
     ),
     key!(
+        "rw-port-writer-only",
+        AtRunTime,
+        One,
+        |c, v| c.rw_port_writer_only = value::flag(v)?,
+        |c| show::yes_no(c.rw_port_writer_only)
+    ),
+    key!(
         "metrics-port",
         AtStart,
         One,

@@ -104,6 +104,8 @@ impl Catalog {
         exchanged.retain(|database| self.is_exchanged(*database));
         self.drop_needless_appointments();
         self.note_had_data(facts);
+        self.note_copies(facts);
+        self.note_successors();
         self.summarise(facts);
         for database in exchanged {
             self.advance_writer(database, facts);

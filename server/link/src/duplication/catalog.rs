@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::ServerId;
-use tandem_proto::status::duplication::{Direction, FailMode, Phase};
+use tandem_proto::status::duplication::{DefinitionKind, Direction, FailMode, Phase};
 
 /// The duplications of a cluster.
 ///
@@ -48,6 +48,9 @@ pub struct Remote {
     pub keys: Vec<Key>,
     /// Hosts and ports to dial in turn; empty if the other cluster dials.
     pub addresses: Vec<(String, u16)>,
+    /// The definitions that this cluster agrees to share with it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shares: BTreeSet<DefinitionKind>,
 }
 
 /// A random secret that two clusters share.

@@ -5,8 +5,9 @@ use super::catalog::{Catalog, Remote};
 use super::facts::Facts;
 use super::summary::{Definition, State};
 use crate::reservations::Frontier;
+use std::collections::BTreeSet;
 use tandem_proto::ServerId;
-use tandem_proto::status::duplication::{Direction, FailMode, Phase, Terms};
+use tandem_proto::status::duplication::{DefinitionKind, Direction, FailMode, Phase, Terms};
 
 /// A change of the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,12 +18,16 @@ pub enum Command {
     Remote(String, Remote),
     /// Removes an entry of the address book.
     Forget(String),
+    /// Replaces the definitions that are shared with another cluster.
+    Share(String, BTreeSet<DefinitionKind>),
     /// Adds a duplication or updates its limits.
     Add {
         /// Its definition.
         terms: Terms,
         /// Whether a new duplication begins paused.
         is_frozen: bool,
+        /// The cluster that a new duplication takes for the writer, until one is appointed.
+        initial_writer: Option<String>,
     },
     /// Moves the duplication with this database and id to `Log`, `Paused` or `Removed`.
     Change(u32, u64, Phase),
@@ -104,8 +109,14 @@ impl Catalog {
             ),
             Command::Remote(name, remote) => {
                 self.check_other(&name)?;
-                self.remotes.insert(name, remote);
+                let known = self.remotes.entry(name).or_default();
+                known.keys = remote.keys;
+                known.addresses = remote.addresses;
             }
+            Command::Share(name, kinds) => match self.remotes.get_mut(&name) {
+                Some(remote) => remote.shares = kinds,
+                None => refuse!("remote cluster {name} is unknown; add it with DUP REMOTE"),
+            },
             Command::Forget(name) => {
                 if let Some(one) = self.active().find(|one| one.terms.remote == name) {
                     refuse!(
@@ -116,7 +127,11 @@ impl Catalog {
                 }
                 self.remotes.remove(&name);
             }
-            Command::Add { terms, is_frozen } => id = Some(self.add(terms, is_frozen, facts)?),
+            Command::Add {
+                terms,
+                is_frozen,
+                initial_writer,
+            } => id = Some(self.add(terms, is_frozen, initial_writer, facts)?),
             Command::Change(database, id, phase) => self.change(database, id, phase)?,
             Command::FailMode(database, id, mode) => match self.definition_mut(database, id)? {
                 one if one.state == State::Removed => {
@@ -161,8 +176,17 @@ impl Catalog {
         Ok(())
     }
 
-    fn add(&mut self, terms: Terms, is_frozen: bool, facts: &Facts) -> Result<u64, CommandError> {
+    fn add(
+        &mut self,
+        terms: Terms,
+        is_frozen: bool,
+        initial_writer: Option<String>,
+        facts: &Facts,
+    ) -> Result<u64, CommandError> {
         self.check_terms(&terms, facts)?;
+        if initial_writer.is_some() && terms.direction != Direction::Both {
+            refuse!("in a one-way duplication, the sender is the writer; leave out WRITER");
+        }
         let existing = self.definitions.values_mut().find(|one| {
             let (database, remote) = (one.terms.database, &one.terms.remote);
             one.state != State::Removed && (database, remote) == (terms.database, &terms.remote)
@@ -205,6 +229,8 @@ impl Catalog {
             },
             had_data: has_keys || has_history,
             start,
+            initial_writer,
+            is_successor: false,
         };
         self.definitions.insert(id, definition);
         Ok(id)
@@ -291,8 +317,7 @@ impl Catalog {
             if !self.is_exchanged(database) {
                 refuse!("database {database} has no duplication in both directions; add one first");
             }
-            let is_known =
-                name == self.name || self.co_writers(database).iter().any(|node| node.0 == name);
+            let is_known = self.is_co_writer(database, name);
             // During a switchover the database is closed anyway, so it can always be redirected.
             if !is_forced
                 && self.pending_appointment(database).is_none()

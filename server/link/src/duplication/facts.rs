@@ -17,6 +17,29 @@ pub struct Holding {
     pub durable: Frontier,
     /// Whether the database has keys.
     pub has_keys: bool,
+    /// One entry for each duplication that waits because both sides have data. Releases up to 0.2.0 send none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub comparisons: Vec<Comparison>,
+}
+
+/// The result of comparing a database with the other side of a duplication.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Comparison {
+    /// Ids of the duplication in the cluster that has compared, and in the other one.
+    pub ids: (u64, u64),
+    /// The records that only this database has.
+    pub surplus: Surplus,
+}
+
+/// The effect that the records which only one side has would have on the other side, from the least to the greatest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Surplus {
+    /// There are none, or only heartbeats and removals of expired keys.
+    Nothing,
+    /// They change keys.
+    Writes,
+    /// They empty the database, or cannot be read.
+    Unsafe,
 }
 
 /// Contents of the databases that are in use, by number. A sharded cluster lists each partition that it can reach.

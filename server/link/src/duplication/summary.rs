@@ -94,10 +94,17 @@ pub(super) struct Definition {
     pub(super) id: u64,
     pub(super) terms: Terms,
     pub(super) state: State,
-    /// Whether the database had keys, or records of other clusters, when the other side was added.
+    /// Whether the database had keys, or records of other clusters, when the other side was added. It is cleared if
+    /// the database turns out to be a [copy](super::copies) of the other one.
     pub(super) had_data: bool,
     /// Contents of the database when this side was added. The log after it is reserved.
     pub(super) start: Frontier,
+    /// The cluster that counts as the writer while the database has no appointment.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) initial_writer: Option<String>,
+    /// Whether the other side had started with a lost cluster of this name.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_successor: bool,
 }
 
 /// Requested state of a duplication.
@@ -115,6 +122,7 @@ pub(super) struct Ticket {
     /// Unix milliseconds of the last forced appointment up to this one. An isolated cluster may have
     /// counted more epochs, and must still yield to a writer that was forced later.
     pub(super) forced_ms: u64,
+    /// 0 for an initial writer, which every command therefore outranks.
     pub(super) epoch: u64,
     /// Random number that decides between concurrent appointments.
     pub(super) nonce: u64,

@@ -1,5 +1,6 @@
 //! Conditions for a start, and switchovers in random worlds.
 
+mod returning;
 mod shards;
 mod world;
 
@@ -65,6 +66,7 @@ fn two_data_sets_are_merged_only_on_request_also_after_a_removal() {
             .1
             .contains("no matching duplication")
     );
+    world.write(0);
     let [id, _] = world.duplicate((0, 0), (1, 0), false);
     assert!(outcome(&mut world, 0, id).1.contains("both have data"));
     world.duplicate((0, 0), (1, 0), true);

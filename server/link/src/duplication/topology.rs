@@ -10,12 +10,12 @@ use tandem_proto::status::duplication::{Direction, Terms};
 /// A database of a cluster.
 pub(super) type Node<'c> = (&'c str, u32);
 
-fn far_end(terms: &Terms) -> Node<'_> {
+pub(super) fn far_end(terms: &Terms) -> Node<'_> {
     (&terms.remote, terms.target)
 }
 
 /// Whether starting would merge two data sets although neither side has allowed that.
-fn would_mix(one: &Edge, other: &Edge) -> bool {
+pub(super) fn would_mix(one: &Edge, other: &Edge) -> bool {
     let has_data = |edge: &Edge, mirror: &Edge| {
         let had_data = edge.definition.had_data || edge.partner.is_some();
         had_data && !edge.definition.terms.merges && !edge.has_started_with(mirror)

@@ -11,10 +11,14 @@
 //! Two clusters are never open together: the one with the higher appointment has waited until the
 //! other could no longer act on a lower one, even after a restart or a failover. No timeout reopens a
 //! database. A forced appointment is complete at once, and gives this guarantee up.
+//!
+//! A database without an appointment has a *presumed* writer, if its duplication names one. That needs no connection,
+//! and stays in its cluster. It becomes an appointment only after the copy, when those of all others are known.
 
 use super::catalog::Catalog;
 use super::facts::{Facts, applied};
 use super::summary::{Appointment, Ticket};
+use super::topology::far_end;
 use crate::reservations::Frontier;
 use tandem_proto::status::duplication::{Direction, Phase, WriterStatus};
 
@@ -24,10 +28,11 @@ impl Catalog {
     pub fn is_closed(&self, database: u32, holds: impl FnOnce(&Frontier) -> bool) -> bool {
         let mut duplications = self.active_in(database);
         duplications.any(|one| one.terms.direction == Direction::In)
-            || self.appointments.get(&database).is_some_and(|one| {
-                let is_other = one.writer.as_ref().is_some_and(|name| *name != self.name);
-                is_other || !one.opens_at.as_ref().is_some_and(holds)
-            })
+            || self.writer(database).is_some_and(|name| name != self.name)
+            || self
+                .appointments
+                .get(&database)
+                .is_some_and(|one| !one.opens_at.as_ref().is_some_and(holds))
     }
 
     /// Whether a switchover is in progress.
@@ -37,7 +42,57 @@ impl Catalog {
 
     /// Returns the cluster that accepts writes, or will after a switchover; `None` for all.
     pub(super) fn writer(&self, database: u32) -> Option<&str> {
-        self.appointments.get(&database)?.writer.as_deref()
+        match self.appointments.get(&database) {
+            Some(appointment) => appointment.writer.as_deref(),
+            None => self.presumed_writer(database),
+        }
+    }
+
+    /// Returns the writer of a database that has no appointment.
+    ///
+    /// The appointment of a cluster that had started with this one, or with its predecessor, closes the database even
+    /// if the duplication cannot start. It never opens it, because the summary may be old.
+    fn presumed_writer(&self, database: u32) -> Option<&str> {
+        let exchanges = || {
+            let all = self.active_in(database);
+            all.filter(|one| one.terms.direction == Direction::Both)
+        };
+        let known = exchanges().filter_map(|one| {
+            self.mirror(&self.name, &one.terms)?.partner?;
+            self.node(far_end(&one.terms))?.appointment.as_ref()
+        });
+        let appointed = known.max_by_key(|one| one.rank());
+        let appointed = appointed.and_then(|one| one.writer.as_deref());
+        let initial = || exchanges().find_map(|one| one.initial_writer.as_deref());
+        appointed.filter(|name| *name != self.name).or_else(initial)
+    }
+
+    /// Appoints the presumed writer, once no other appointment can be on its way.
+    fn confirm_presumed_writer(&mut self, database: u32, facts: &Facts) {
+        if self.appointments.contains_key(&database) {
+            return;
+        }
+        let Some(name) = self.presumed_writer(database) else {
+            return;
+        };
+        if !self.is_co_writer(database, name) || self.switchover_obstacle(database, facts).is_some()
+        {
+            return;
+        }
+        let appointment = Appointment {
+            ticket: Ticket {
+                nonce: facts.nonce,
+                ..Ticket::default()
+            },
+            writer: Some(name.to_owned()),
+            opens_at: Some(Frontier::default()),
+        };
+        self.adopt(database, appointment);
+    }
+
+    /// Whether a cluster is this one, or exchanges a database with it in both directions.
+    pub(super) fn is_co_writer(&self, database: u32, name: &str) -> bool {
+        name == self.name || self.co_writers(database).iter().any(|node| node.0 == name)
     }
 
     /// Appoints a writer, with an epoch above all known ones.
@@ -123,6 +178,7 @@ impl Catalog {
                 self.appoint(database, Some(&self.name.clone()), false, facts);
             }
         }
+        self.confirm_presumed_writer(database, facts);
         let Some(appointment) = self.pending_appointment(database) else {
             return;
         };
@@ -191,6 +247,13 @@ impl Catalog {
             format!("{awaited}; if that cannot happen, force the switchover")
         });
         let appointment = self.appointments.get(&database);
+        let waits_for = waits_for.or_else(|| {
+            let name = self.writer(database).filter(|_| appointment.is_none())?;
+            let is_unknown = !self.is_starting(database) && !self.is_co_writer(database, name);
+            is_unknown.then(|| {
+                format!("waiting for the writer {name} to join; if no cluster has that name, choose another writer")
+            })
+        });
         WriterStatus {
             cluster: self.writer(database).map(str::to_owned),
             epoch: appointment.map_or(0, |one| one.ticket.epoch),

@@ -45,6 +45,8 @@ pub enum Message {
     Recall(std::ops::RangeInclusive<u64>),
     /// The routing of the `rw-port` has changed.
     Rerouted,
+    /// The `rw-port` has begun to refuse clients.
+    Refusing,
     /// Databases were swapped.
     Renumbered,
     /// The layout of the partitions has changed.

@@ -11,6 +11,13 @@ const BACKLOG: i32 = 1024;
 
 /// Listens on an address. Unless `is_v6_only`, the address `::` takes the port for IPv4 as well.
 pub(crate) fn bind(address: SocketAddr, backlog: i32, is_v6_only: bool) -> io::Result<TcpListener> {
+    let socket = reserve(address, is_v6_only)?;
+    socket.listen(backlog)?;
+    Ok(socket.into())
+}
+
+/// Binds an address without listening, so that connections are refused and no other socket is assigned the port.
+pub(crate) fn reserve(address: SocketAddr, is_v6_only: bool) -> io::Result<Socket> {
     let socket = Socket::new(
         Domain::for_address(address),
         Type::STREAM,
@@ -22,8 +29,7 @@ pub(crate) fn bind(address: SocketAddr, backlog: i32, is_v6_only: bool) -> io::R
     }
     socket.set_nonblocking(true)?;
     socket.bind(&address.into())?;
-    socket.listen(backlog)?;
-    Ok(socket.into())
+    Ok(socket)
 }
 
 /// Listens on one of several addresses with the same port, such as `0.0.0.0` and `::`.

@@ -4,19 +4,23 @@ use super::flow::Flow;
 use super::store_errors::refuse;
 use crate::duplication::Gateway;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::sync::Arc;
 use tandem_config::is_host;
 use tandem_link::duplication::{Command, CommandError, Key, Remote};
 use tandem_proto::Refusal;
 use tandem_proto::reply::{Protocol, Reply, encoded};
-use tandem_proto::status::duplication::{Direction, DuplicationStatus, FailMode, Phase, Terms};
+use tandem_proto::status::duplication::{
+    ClusterStatus, DefinitionKind, Direction, DuplicationStatus, FailMode, Phase, Terms,
+};
 
-const USAGE: [&str; 12] = [
+const USAGE: [&str; 13] = [
     "CLUSTER name",
     "REMOTE name KEY hex [KEY hex] [DIAL host port]...",
     "FORGET name",
-    "ADD db remote [TARGET db] [DIRECTION both|out|in] [MERGE] [KEEPBYTES n] [KEEPSECONDS n] [FAILMODE slow|skip] [FREEZED]",
+    "SHARE name [USERS] [FUNCTIONS]",
+    "ADD db remote [TARGET db] [DIRECTION both|out|in] [MERGE] [KEEPBYTES n] [KEEPSECONDS n] [FAILMODE slow|skip] [FREEZED] [WRITER cluster]",
     "START db id",
     "PAUSE db id",
     "REMOVE db id",
@@ -39,18 +43,23 @@ pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>)
         reply.refusal(&refusal);
         return Flow::Next;
     }
-    let all = || gateway.status().unwrap_or_default().duplications;
+    let list = || {
+        let cluster = gateway.status().unwrap_or_default();
+        let all = cluster.duplications.iter();
+        all.map(|one| overview(&cluster, one)).collect::<Vec<_>>()
+    };
     let find = |database, id| {
-        let found = all()
-            .into_iter()
-            .find(|one| (one.terms.database, one.id) == (database, id));
+        let cluster = gateway.status().unwrap_or_default();
+        let mut all = cluster.duplications.iter();
+        let found = all.find(|one| (one.terms.database, one.id) == (database, id));
+        let found = found.map(|one| detail(&cluster, one));
         found.ok_or(CommandError::NotFound(database, id))
     };
     match Arguments(args[1..].iter()).requests() {
         Ok(DupRequest::Change(command)) => return change(Arc::clone(gateway), command),
-        Ok(DupRequest::List) => reply.bulks(&all().iter().map(overview).collect::<Vec<_>>()),
+        Ok(DupRequest::List) => reply.bulks(&list()),
         Ok(DupRequest::Detail(database, id)) => match find(database, id) {
-            Ok(one) => reply.bulk(detail(&one).as_bytes()),
+            Ok(text) => reply.bulk(text.as_bytes()),
             Err(error) => reply.error_display(error),
         },
         Ok(DupRequest::Help) => reply.bulks(&USAGE),
@@ -75,7 +84,17 @@ fn confirmed(one: &DuplicationStatus) -> i64 {
     one.confirmed.map_or(-1, u64::cast_signed)
 }
 
-fn overview(one: &DuplicationStatus) -> String {
+/// Returns the definitions that differ from those of the other cluster, if that is known.
+fn differing<'c>(
+    cluster: &'c ClusterStatus,
+    one: &DuplicationStatus,
+) -> Option<&'c BTreeSet<DefinitionKind>> {
+    let mut remotes = cluster.remotes.iter();
+    let remote = remotes.find(|it| it.name == one.terms.remote)?;
+    remote.differing.as_ref()
+}
+
+fn overview(cluster: &ClusterStatus, one: &DuplicationStatus) -> String {
     json!({
         "app_id": one.terms.database,
         "dup_id": one.id,
@@ -86,12 +105,13 @@ fn overview(one: &DuplicationStatus) -> String {
         "decree_gap": one.pending,
         "needs_copy": one.needs_copy,
         "writer": one.writer,
+        "differing": differing(cluster, one),
         "reason": one.reason,
     })
     .to_string()
 }
 
-fn detail(one: &DuplicationStatus) -> String {
+fn detail(cluster: &ClusterStatus, one: &DuplicationStatus) -> String {
     json!({
         "dupid": one.id,
         "status": one.phase,
@@ -105,6 +125,7 @@ fn detail(one: &DuplicationStatus) -> String {
         "lag_ms": one.lag_ms,
         "needs_copy": one.needs_copy,
         "writer": one.writer,
+        "differing": differing(cluster, one),
         "reason": one.reason,
     })
     .to_string()
@@ -164,6 +185,7 @@ impl Arguments<'_> {
             "CLUSTER" => Command::Cluster(self.name()?),
             "REMOTE" => Command::Remote(self.name()?, self.remote()?),
             "FORGET" => Command::Forget(self.name()?),
+            "SHARE" => Command::Share(self.name()?, self.kinds()),
             "ADD" => self.add()?,
             "START" => Command::Change(self.value()?, self.value()?, Phase::Log),
             "PAUSE" => Command::Change(self.value()?, self.value()?, Phase::Paused),
@@ -210,6 +232,7 @@ impl Arguments<'_> {
             ..Terms::default()
         };
         let mut is_frozen = false;
+        let mut initial_writer = None;
         while !self.is_at_end()
             && let Some(option) = self.0.next()
         {
@@ -224,10 +247,23 @@ impl Arguments<'_> {
                 b"keepseconds" => terms.keep_seconds = self.value()?,
                 b"failmode" => terms.fail_mode = self.fail_mode()?,
                 b"freezed" => is_frozen = true,
+                b"writer" => initial_writer = Some(self.name()?),
                 _ => return Err(SYNTAX),
             }
         }
-        Ok(Command::Add { terms, is_frozen })
+        Ok(Command::Add {
+            terms,
+            is_frozen,
+            initial_writer,
+        })
+    }
+
+    fn kinds(&mut self) -> BTreeSet<DefinitionKind> {
+        let next = || {
+            let mut all = DefinitionKind::ALL.into_iter();
+            all.find(|kind| self.take(kind.as_str()))
+        };
+        std::iter::from_fn(next).collect()
     }
 
     fn fail_mode(&mut self) -> Parsed<FailMode> {

@@ -1,6 +1,7 @@
 //! The control connection between two gateways. Both sides do the same: they send the summaries that
-//! have changed, and the contents of the databases that they share.
+//! have changed, the contents of the databases that they share, and their [definitions](super::definitions).
 
+use super::definitions::{Notices, Sent};
 use super::gateway::Gateway;
 use super::tunnel;
 use super::tunnel::Line;
@@ -33,6 +34,7 @@ struct Report {
     holdings: Holdings,
     /// Remaining time of an [upgrade](crate::earlier::upgrade). Release 0.1.0 does not send it.
     upgrade_ms: Option<u64>,
+    definitions: Notices,
     /// Why the sender ends the connection.
     refusal: Option<String>,
 }
@@ -58,11 +60,15 @@ pub(super) async fn run(gateway: &Gateway, remote: &str, line: Line) -> Result<(
 async fn send_reports(gateway: &Gateway, remote: &str, line: &mut WriteHalf<Line>) -> Result<()> {
     let mut plan = gateway.plan.subscribe();
     let mut sent = BTreeMap::new();
+    let mut sent_definitions = Sent::new();
     loop {
         let catalog = gateway.shared.instance.catalog.known();
         let mut report = Report {
             holdings: gateway.facts().own,
             upgrade_ms: Some(gateway.shared.upgrade.remaining_ms(uptime_ms())),
+            definitions: gateway
+                .definitions
+                .notices(&catalog, remote, &mut sent_definitions),
             ..Report::default()
         };
         report
@@ -115,6 +121,7 @@ async fn receive_reports(
         if let Err(reason) = stored? {
             return Ok(reason);
         }
+        gateway.definitions.hear(remote, report.definitions);
         let latest = Arc::new(report.holdings);
         gateway.note_report(remote, &latest);
         if holdings.replace(latest).is_none() {

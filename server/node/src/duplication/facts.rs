@@ -6,7 +6,9 @@ use crate::base::random::random_u64;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tandem_link::Frontier;
-use tandem_link::duplication::{Command, CommandError, Facts, Holding, Holdings, Pace, Sharding};
+use tandem_link::duplication::{
+    Command, CommandError, Comparison, Facts, Holding, Holdings, Pace, Sharding,
+};
 use tandem_link::shards::Layout;
 use tandem_store::{Database, SYSTEM, StoreError};
 
@@ -95,7 +97,13 @@ impl Gateway {
             durable: reservations.held_by_group(database, instance.is_writable(), now()),
             applied: Frontier::of(database),
             has_keys: database.cells.reported_counts().keys > 0,
+            comparisons: self.comparisons_of(database.number),
         }
+    }
+
+    fn comparisons_of(&self, database: u32) -> Vec<Comparison> {
+        let all = self.comparisons.lock();
+        all.get(&database).cloned().unwrap_or_default()
     }
 
     /// Returns the groups and the partitions of the local shard.
@@ -105,8 +113,12 @@ impl Gateway {
         let partition = |number| {
             let before = stay(number).filter(|it| it.is_served)?;
             let holding = instance.store.get(number).map(|it| self.holding(it));
+            let holding = holding.unwrap_or_else(|| Holding {
+                comparisons: self.comparisons_of(number),
+                ..Holding::default()
+            });
             // Records that arrive after the partition has left do not reach its new shard.
-            let entry = (number, (before.moves, holding.unwrap_or_default()));
+            let entry = (number, (before.moves, holding));
             (stay(number) == Some(before)).then_some(entry)
         };
         let catalog = instance.catalog.known();

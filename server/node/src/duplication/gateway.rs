@@ -1,5 +1,6 @@
 //! State that the tasks of the gateway share.
 
+use super::definitions::Mailbox;
 use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
 use crate::replication::shared::Shared;
@@ -9,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 use tandem_link::duplication::{
-    Backlog, Catalog, Flow, GroupReport, Holding, Holdings, Remote, SharedCatalog,
+    Backlog, Catalog, Comparison, Flow, GroupReport, Holding, Holdings, Remote, SharedCatalog,
 };
 use tandem_link::source::Receiver;
 use tandem_link::{Frontier, FullMode};
@@ -39,6 +40,9 @@ pub(crate) struct Gateway {
     pub(super) shards: Mutex<BTreeMap<u32, Contact<ShardReport>>>,
     /// By id of the duplication.
     pub(super) sessions: Mutex<BTreeMap<u64, Sessions>, order::Receivers>,
+    /// By number of the local database.
+    pub(super) comparisons: Mutex<BTreeMap<u32, Vec<Comparison>>>,
+    pub(crate) definitions: Mailbox,
 }
 
 /// The connections that should exist. A connection ends when the plan no longer allows it.
@@ -173,6 +177,8 @@ impl Gateway {
             contacts: Mutex::default(),
             shards: Mutex::default(),
             sessions: Mutex::default(),
+            comparisons: Mutex::default(),
+            definitions: Mailbox::default(),
         })
     }
 
@@ -247,6 +253,11 @@ impl Gateway {
             tracing::warn!(remote, reason, "remote cluster is not connected");
             contact.failure = reason;
         }
+    }
+
+    /// Resolves when this instance is a gateway that has other clusters.
+    pub(crate) async fn until_in_use(&self) {
+        self.until(|plan| !plan.remotes.is_empty()).await;
     }
 
     /// Resolves when the plan satisfies a condition.

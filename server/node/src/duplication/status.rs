@@ -24,6 +24,8 @@ impl Gateway {
                 addresses: remote.addresses.clone(),
                 key_ids: remote.keys.iter().map(Key::id).collect(),
                 is_connected,
+                shares: remote.shares.clone(),
+                differing: self.definitions.differing(name).filter(|_| is_connected),
                 reason: if is_connected {
                     String::new()
                 } else {
@@ -51,6 +53,7 @@ impl Gateway {
             gateway: catalog.gateway,
             remotes,
             duplications,
+            accepts_initial_writer: true,
         })
     }
 

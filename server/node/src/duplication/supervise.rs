@@ -1,7 +1,7 @@
 //! The loop that keeps the catalog current and starts the connections that it calls for.
 
 use super::gateway::{Gateway, Plan};
-use super::{connect, forward, group, shards};
+use super::{compare, connect, forward, group, shards};
 use crate::base::machine::uptime_ms;
 use crate::base::tasks::{Tasks, boxed};
 use crate::replication::Links;
@@ -22,10 +22,9 @@ const CONFIRM_PERIOD: Duration = Duration::from_secs(1);
 /// Starts the gateway of these links. It runs until their runtime stops.
 pub(crate) fn start(links: &Links) -> Arc<Gateway> {
     let gateway = Gateway::new(&links.shared);
-    links
-        .shared
-        .runtime
-        .spawn(boxed(supervise(Arc::clone(&gateway))));
+    let runtime = &links.shared.runtime;
+    runtime.spawn(boxed(supervise(Arc::clone(&gateway))));
+    runtime.spawn(boxed(compare::run(Arc::clone(&gateway))));
     gateway
 }
 

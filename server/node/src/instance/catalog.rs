@@ -18,8 +18,11 @@ pub(crate) struct StoredCatalog {
     /// The catalog as it was read last, with the version vector of the database at that time.
     cached: Mutex<(VersionVector, Arc<Catalog>)>,
     is_in_use: AtomicBool,
+    is_standby: AtomicBool,
     /// Signalled when the catalog has changed.
     pub(crate) changed: Notify,
+    /// Signalled when [`Self::is_standby`] or `rw-port-writer-only` may have changed.
+    pub(crate) standby_changed: Notify,
 }
 
 impl StoredCatalog {
@@ -32,6 +35,11 @@ impl StoredCatalog {
     #[inline]
     pub(crate) fn is_in_use(&self) -> bool {
         self.is_in_use.load(Ordering::Relaxed)
+    }
+
+    /// Whether there are duplicated databases, and all of them are closed.
+    pub(crate) fn is_standby(&self) -> bool {
+        self.is_standby.load(Ordering::Acquire)
     }
 
     /// Returns the current catalog. The databases that it closes accept no write after this call.
@@ -98,6 +106,7 @@ impl StoredCatalog {
         }
         let catalog = self.known();
         let mut closed = catalog.databases();
+        let count = closed.len();
         closed.retain(|number| {
             let held = || {
                 store
@@ -107,7 +116,11 @@ impl StoredCatalog {
             };
             catalog.is_closed(*number, |frontier| held().lacks(frontier) == 0)
         });
+        let is_standby = count > 0 && closed.len() == count;
         store.set_closed(closed);
+        if self.is_standby.swap(is_standby, Ordering::AcqRel) != is_standby {
+            self.standby_changed.notify_one();
+        }
         Ok(catalog)
     }
 }

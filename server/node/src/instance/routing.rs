@@ -43,6 +43,8 @@ pub struct SharedRouting {
     pub(crate) port: OnceLock<Option<u16>>,
     /// Whether commands of connected clients run.
     serves: AtomicBool,
+    /// Whether clients are refused, because another cluster is the writer. The routing goes on regardless.
+    refuses: AtomicBool,
     destination: watch::Sender<Destination>,
     /// Each lingering connection has a receiver, and ends at the next change.
     releases: watch::Sender<()>,
@@ -60,6 +62,7 @@ impl SharedRouting {
             }),
             port: OnceLock::new(),
             serves: AtomicBool::new(false),
+            refuses: AtomicBool::new(false),
             destination: watch::Sender::new(Destination::Undecided),
             releases: watch::Sender::new(()),
         }
@@ -122,6 +125,17 @@ impl SharedRouting {
     #[inline]
     pub(crate) fn serves(&self) -> bool {
         self.serves.load(Ordering::Acquire)
+    }
+
+    /// Whether clients are refused, because another cluster is the writer.
+    #[inline]
+    pub(crate) fn refuses(&self) -> bool {
+        self.refuses.load(Ordering::Acquire)
+    }
+
+    /// Begins or ends the refusal of clients. Returns whether that is a change.
+    pub(crate) fn set_refusing(&self, refuses: bool) -> bool {
+        self.refuses.swap(refuses, Ordering::AcqRel) != refuses
     }
 
     /// Whether this instance serves new connections.

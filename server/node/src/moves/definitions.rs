@@ -10,6 +10,7 @@ use crate::auth::version::merge_copies;
 use crate::state::functions;
 use crate::state::sharing::{Edit, Fields};
 use std::collections::BTreeSet;
+use tandem_link::duplication::Precedence;
 use tandem_merge::Kind::Hash;
 use tandem_merge::{Draft, Stamp};
 use tandem_proto::Value;
@@ -156,6 +157,13 @@ impl Definitions {
 
     /// Writes the differences from `old`.
     pub(super) fn write(&self, old: &Self, draft: &mut Draft<'_>) {
+        for name in old.users.keys() {
+            let stamp = self.stamps.get(&Kind::User.field(name));
+            // A plain removal would lose against a concurrent edit on another master of this cluster.
+            if stamp.is_some_and(|it| Version::decode(it).is_removal()) {
+                hashes::delete(draft, name);
+            }
+        }
         for kind in Kind::ALL {
             write_hash(draft, kind.key(), old.of(kind), self.of(kind));
         }
@@ -315,6 +323,12 @@ impl Definitions {
             return None;
         }
 
+        // A user from before its cluster began to share is replaced as a whole.
+        let earlier_time = Version::decode(earlier_stamp).time;
+        if earlier_time < time && earlier_time <= Precedence::Writer as Stamp {
+            return None;
+        }
+
         // The stamp depends only on the two copies, so that both shards arrive at the same one.
         let merged = merge_copies(earlier, later).filter(|merged| merged != later)?;
         let version = Version {
@@ -341,6 +355,24 @@ impl Definitions {
                 .retain(|name, _| stamps.contains_key(&kind.field(name)));
         }
         Self { stamps, ..self }
+    }
+
+    /// Returns those of one kind, except the ones with these names.
+    pub(super) fn only(&self, kind: Kind, excluded: &[&[u8]]) -> Self {
+        let mut part = Self::default();
+        for (field, stamp) in &self.stamps {
+            let Some((_, name)) = subject(field).filter(|it| it.0 == kind) else {
+                continue;
+            };
+            if excluded.contains(&name) {
+                continue;
+            }
+            part.stamps.insert(field.clone(), stamp.clone());
+            if let Some(value) = self.of(kind).get(name) {
+                part.of_mut(kind).insert(name.to_vec(), value.clone());
+            }
+        }
+        part
     }
 
     /// Drops the stamps of the oldest removals. Each kind has its own limit, so that `SCRIPT FLUSH` cannot push out the

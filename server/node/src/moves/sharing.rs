@@ -17,6 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::Effect;
 use tandem_link::shards::{Layout, leave};
+use tandem_merge::Stamp;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::shards::Move;
@@ -163,7 +164,7 @@ pub(crate) fn list(
 }
 
 /// Returns the definitions once a majority has them. Blocks.
-fn committed(server: &Server) -> Result<Definitions> {
+pub(super) fn committed(server: &Server) -> Result<Definitions> {
     let generation = server.instance.quorum.generation();
     let definitions = update(server, |_| {})?;
     await_commit(server, generation)?;
@@ -205,7 +206,7 @@ pub(super) fn inherit(server: &Server, reply: &Value) -> Result<()> {
     Ok(())
 }
 
-fn merge(server: &Server, theirs: &Definitions) -> Result<Definitions, StoreError> {
+pub(super) fn merge(server: &Server, theirs: &Definitions) -> Result<Definitions, StoreError> {
     update(server, |own| {
         assert!(
             own.are_stamped(),
@@ -233,9 +234,18 @@ fn refresh(server: &Server) -> Result<(), StoreError> {
     update(server, |_| {}).map(drop)
 }
 
-/// Whether this instance writes the stamps. Without a map, it cannot tell whether its definitions are in use.
-fn is_stamping(server: &Server) -> bool {
-    server.instance.is_writable() && server.instance.shards.layout().is_some()
+/// Whether this instance writes the stamps. Without a map, a shard cannot tell whether its definitions are in use.
+/// Outside of shards, only a gateway that [shares them](super::clusters) needs stamps.
+pub(super) fn is_stamping(server: &Server) -> bool {
+    let instance = &server.instance;
+    if !instance.is_writable() {
+        return false;
+    }
+    if instance.shards.is_enabled() {
+        return instance.shards.layout().is_some();
+    }
+    let is_gateway = server.gateway().is_some_and(|it| it.is_active_gateway());
+    is_gateway && instance.catalog.known().shares_definitions()
 }
 
 /// Stores the local changes and those of `change` in one record, and puts the result into effect. A replica only does
@@ -261,7 +271,13 @@ fn update(
         if earlier::are_left_over(server, &old) {
             new = Definitions::default();
         }
-        new.stamp(edits, now);
+        // The age of definitions from before the first stamps is unknown, so they lose against every later change.
+        let time = if old.are_stamped() || instance.shards.is_enabled() {
+            now
+        } else {
+            instance.catalog.known().precedence() as Stamp
+        };
+        new.stamp(edits, time);
         change(&mut new);
         let ((), effects) = locked.draft(|draft| new.write(&old, draft))?;
         locked.commit(&effects)?;

@@ -3,9 +3,11 @@
 
 use super::unix::UnixSocket;
 use crate::base::inbox::{Entrance, ListenerKind};
+use crate::base::listener::{bind, reserve};
 use crate::state::accept_health::AcceptHealth;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
+use socket2::Socket;
 use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
@@ -26,10 +28,19 @@ pub struct ListenAddress {
     pub listener_kind: ListenerKind,
 }
 
+/// An address of the `rw-port` that does not listen.
+struct Suspended {
+    address: SocketAddr,
+    listener_kind: ListenerKind,
+    _reservation: Option<Socket>,
+}
+
 /// The listening sockets.
 pub struct Acceptor {
     poll: Poll,
     listeners: Vec<(TcpListener, ListenerKind)>,
+    suspended: Vec<Suspended>,
+    backlog: i32,
     unix: Option<UnixSocket>,
     rw_port: Option<u16>,
     accepting: Arc<AcceptHealth>,
@@ -43,6 +54,8 @@ impl std::fmt::Debug for Acceptor {
     }
 }
 
+/// The token of all TCP listeners. Each event makes the acceptor try all of them.
+const TCP: Token = Token(0);
 const STOP: Token = Token(usize::MAX);
 const UNIX: Token = Token(usize::MAX - 1);
 
@@ -57,14 +70,14 @@ impl Acceptor {
         let poll = Poll::new()?;
         let mut listeners = Vec::new();
         let mut rw_port = None;
-        for (at, listen) in binds.iter().enumerate() {
+        for listen in binds {
             let mut address = listen.address;
             let ListenerKind { entrance, side, .. } = listen.listener_kind;
             let is_rw = entrance == Entrance::Rw && side == Side::Internal;
             if let Some(port) = rw_port.filter(|_| is_rw) {
                 address.set_port(port);
             }
-            let mut listener = match crate::base::listener::bind(address, backlog, true) {
+            let mut listener = match bind(address, backlog, true) {
                 Ok(listener) => TcpListener::from_std(listener),
                 Err(error) if listen.is_optional && error.kind() != io::ErrorKind::AddrInUse => {
                     continue;
@@ -75,7 +88,7 @@ impl Acceptor {
                 }
             };
             poll.registry()
-                .register(&mut listener, Token(at), Interest::READABLE)?;
+                .register(&mut listener, TCP, Interest::READABLE)?;
             if is_rw {
                 rw_port = Some(listener.local_addr()?.port());
             }
@@ -85,6 +98,8 @@ impl Acceptor {
         Ok(Self {
             poll,
             listeners,
+            suspended: Vec::new(),
+            backlog,
             unix: None,
             rw_port,
             accepting,
@@ -121,10 +136,49 @@ impl Acceptor {
         }
     }
 
-    /// Passes new connections to `take` until stopped.
-    pub fn run(mut self, take: impl Fn(TcpStream, ListenerKind)) {
+    /// Returns a function that makes [`Acceptor::run`] ask again whether the `rw-port` listens.
+    pub fn waker(&self) -> impl Fn() + Send + Sync + use<> {
+        let waker = Arc::clone(&self.waker);
+        move || drop(waker.wake())
+    }
+
+    /// Closes the listeners of the `rw-port`, so that the system refuses connections.
+    fn suspend_rw(&mut self) -> io::Result<()> {
+        let is_rw = |(_, kind): &(_, ListenerKind)| kind.entrance == Entrance::Rw;
+        while let Some(at) = self.listeners.iter().position(is_rw) {
+            let address = self.listeners[at].0.local_addr()?;
+            let (listener, listener_kind) = self.listeners.remove(at);
+            drop(listener);
+            self.suspended.push(Suspended {
+                address,
+                listener_kind,
+                _reservation: reserve(address, true).ok(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Opens the listeners of the `rw-port` again.
+    fn resume_rw(&mut self) -> io::Result<()> {
+        while let Some(one) = self.suspended.last() {
+            let mut listener = TcpListener::from_std(bind(one.address, self.backlog, true)?);
+            self.poll
+                .registry()
+                .register(&mut listener, TCP, Interest::READABLE)?;
+            self.listeners.push((listener, one.listener_kind));
+            self.suspended.pop();
+        }
+        Ok(())
+    }
+
+    /// Passes new connections to `take` until stopped. The `rw-port` listens only while `is_rw_listening` says so.
+    pub fn run(
+        mut self,
+        take: impl Fn(TcpStream, ListenerKind),
+        is_rw_listening: impl Fn() -> bool,
+    ) {
         let mut events = Events::with_capacity(64);
-        let mut timeout = None;
+        let mut timeout = Some(Duration::ZERO);
         while !self.stop.load(Ordering::Acquire) {
             if let Err(error) = self.poll.poll(&mut events, timeout)
                 && error.kind() != io::ErrorKind::Interrupted
@@ -133,6 +187,11 @@ impl Acceptor {
                 self.accepting.failed(&error);
                 return;
             }
+            let adjusted = if is_rw_listening() {
+                self.resume_rw()
+            } else {
+                self.suspend_rw()
+            };
             let over_tcp = self
                 .listeners
                 .iter()
@@ -148,7 +207,7 @@ impl Acceptor {
                 };
                 accept_waiting(|| listener.accept(), |socket| take(socket, listener_kind))
             });
-            timeout = match over_tcp.and(over_unix) {
+            timeout = match over_tcp.and(over_unix).and(adjusted) {
                 Ok(()) => {
                     self.accepting.succeeded();
                     None

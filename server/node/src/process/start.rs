@@ -11,7 +11,7 @@ use crate::base::threads::io_threads;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::{Instance, boot, conflicts, damage};
 use crate::maintenance::{compaction, save_conflicts, scrub, time_index};
-use crate::maintenance::{role_check, rw_route, schedule, unload};
+use crate::maintenance::{role_check, rw_route, schedule, standby, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
 use crate::quorum;
@@ -297,6 +297,12 @@ fn listen(server: &Server) -> std::io::Result<Acceptor> {
     Ok(acceptor)
 }
 
+/// Accepts clients until the acceptor is stopped.
+fn accept(server: &Arc<Server>, acceptor: Acceptor) {
+    let take = |socket, listener_kind| forward::accept(server, socket, listener_kind);
+    acceptor.run(take, || standby::is_listening(server));
+}
+
 /// Starts the links, and the tasks that choose the primary of a quorum.
 fn start_links(
     server: &Arc<Server>,
@@ -308,6 +314,7 @@ fn start_links(
     let links = Links::start_with(shared, addresses)?;
     server.set_links(Arc::clone(&links));
     crate::moves::start(server, &links.shared);
+    server.spawn(crate::moves::clusters::run(Arc::clone(server)));
     server.spawn(quorum::resume::run(Arc::clone(server), Arc::clone(&links)));
     server.spawn(quorum::membership::run(
         Arc::clone(server),
@@ -361,6 +368,8 @@ fn serve(
     server.spawn(role_check::run(Arc::clone(&server)));
     server.spawn(rw_route::run(Arc::clone(&server)));
     sentinel::start(&server)?;
+    standby::review(&server);
+    server.spawn(standby::run(Arc::clone(&server), acceptor.waker()));
     let stop_accepting = Box::new(acceptor.stopper());
     let mut serving = Vec::new();
     for (poll, inbox) in inbox_polls {
@@ -389,8 +398,7 @@ fn serve(
     ];
     let unloading = spawn_task("tandem-memory", |server| unload::run(server))?;
     let taker = Arc::clone(&server);
-    let take = move |socket, listener_kind| forward::accept(&taker, socket, listener_kind);
-    serving.push(spawn("tandem-accept", move || acceptor.run(take))?);
+    serving.push(spawn("tandem-accept", move || accept(&taker, acceptor))?);
     if let Some(http_server) = &http_server {
         http_server.recovered(&server);
     }

@@ -366,6 +366,7 @@ impl Server {
     pub fn reconfigured(&self, effect: &tandem_config::Effect) {
         self.retune();
         self.refresh_link_health();
+        self.instance.catalog.standby_changed.notify_one();
         let (group, pair) = (effect.has("server-id"), effect.has("double-master-"));
         if group || pair {
             self.rejoin(group, pair);

@@ -1,6 +1,8 @@
 //! The part of `TANDEM STATUS` that describes duplications to other clusters. Only the gateway
 //! knows the state of the connections; other instances report what is replicated to them.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use super::transfer::TransferStatus;
@@ -20,6 +22,32 @@ pub struct ClusterStatus {
     pub remotes: Vec<RemoteStatus>,
     /// All duplications that were not removed.
     pub duplications: Vec<DuplicationStatus>,
+    /// Whether `DUP ADD` has the option `WRITER`. Absent up to 0.2.0.
+    #[serde(default)]
+    pub accepts_initial_writer: bool,
+}
+
+/// A kind of definitions that clusters can share.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DefinitionKind {
+    /// The users, except the default one.
+    Users,
+    /// The libraries of functions.
+    Functions,
+}
+
+impl DefinitionKind {
+    /// All kinds.
+    pub const ALL: [Self; 2] = [Self::Users, Self::Functions];
+
+    /// Returns the name, as in the JSON and in `DUP SHARE`.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Users => "users",
+            Self::Functions => "functions",
+        }
+    }
 }
 
 /// Another cluster.
@@ -35,6 +63,12 @@ pub struct RemoteStatus {
     pub is_connected: bool,
     /// Why they are not connected; empty if they are.
     pub reason: String,
+    /// The definitions that this cluster has agreed to share with it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub shares: BTreeSet<DefinitionKind>,
+    /// The definitions that differ between the two. `None` if it is not connected, or runs a release up to 0.2.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub differing: Option<BTreeSet<DefinitionKind>>,
 }
 
 /// Phase of a duplication, with the names of Apache Pegasus.

@@ -74,6 +74,14 @@ fn a_rejected_setting_is_reported_with_a_remedy() {
 }
 
 #[test]
+fn an_rw_port_for_the_writer_only_is_accepted_unless_the_port_is_removed() {
+    let mut config = BTreeMap::from([("rw-port-writer-only".to_owned(), "yes".to_owned())]);
+    assert_eq!(separate(&config).0, config);
+    config.insert("rw-port".into(), "0".into());
+    assert_eq!(Vec::from_iter(separate(&config).0.keys()), ["rw-port"]);
+}
+
+#[test]
 fn the_keys_of_a_redis_file_are_accepted_and_those_without_effect_are_reported() {
     let config = [
         ("appendonly", "yes"),

@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
 
 use serde_json::{from_value, json};
-use tandem_api::duplication::{Database, Source, State};
+use tandem_api::duplication::{Database, Share, Source, State};
 use tandem_api::{DoubleMaster, Duplication, HubCluster, InstanceName};
 use tandem_plan::duplication::{
     Declared, DuplicationPlan, Ingress, Invitation, Planner, SharedKey,
@@ -11,7 +11,7 @@ use tandem_plan::duplication::{
 use tandem_plan::fleet::Fleet;
 use tandem_plan::{Kind as _, Observed};
 use tandem_proto::status::duplication::{
-    ClusterStatus, DuplicationStatus, Phase, RemoteStatus, Terms,
+    ClusterStatus, DefinitionKind, DuplicationStatus, Phase, RemoteStatus, Terms,
 };
 use tandem_proto::status::quorum::ElectionMode;
 use tandem_proto::{Refusal, ServerId};
@@ -77,6 +77,7 @@ impl World {
                 gateway: ServerId(1),
                 remotes: vec![remote],
                 duplications: vec![duplication],
+                accepts_initial_writer: true,
             }),
             planner: Planner::default(),
             last: DuplicationPlan::default(),
@@ -189,6 +190,36 @@ fn the_cluster_is_named_first_and_a_refusal_shows_in_the_status() {
     world.answer(Err("no"));
     assert_eq!(world.after(1), [&remote, add]);
     assert_eq!(world.reason("Ready"), "Refused");
+}
+
+#[test]
+fn a_new_database_is_added_with_its_writer_if_the_servers_know_the_option() {
+    let add = "ADD 0 tj TARGET 0 DIRECTION both KEEPBYTES 0 KEEPSECONDS 0";
+    let mut world = World::streaming();
+    world.object().spec.writer = "tj".into();
+    world.cluster().duplications.clear();
+    assert_eq!(world.after(1), [format!("{add} WRITER tj")]);
+    world.cluster().accepts_initial_writer = false;
+    assert_eq!(world.after(1), [add]);
+}
+
+#[test]
+fn sharing_reaches_the_gateway_and_differences_show_in_the_status() {
+    let mut world = World::streaming();
+    assert_eq!(world.reason("DefinitionsDiffer"), "NotCompared");
+    world.cluster().remotes[0].differing = Some([DefinitionKind::Users].into());
+    assert_eq!(world.after(1), NOTHING);
+    assert_eq!(world.reason("DefinitionsDiffer"), "NotShared");
+    world.object().spec.share = vec![Share::Functions, Share::Users];
+    assert_eq!(world.after(1), ["SHARE tj users functions"]);
+    world.cluster().remotes[0].shares = DefinitionKind::ALL.into();
+    world.cluster().remotes[0].differing = Some([].into());
+    assert_eq!(world.after(1), NOTHING);
+    assert_eq!(world.reason("DefinitionsDiffer"), "Equal");
+    world.object().spec.share.clear();
+    assert_eq!(world.after(1), ["SHARE tj"]);
+    let observed_at = &world.last.reports[0].status.observed_at;
+    assert_eq!(observed_at, "1970-01-01T00:00:04.000Z");
 }
 
 #[test]

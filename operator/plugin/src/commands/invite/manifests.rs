@@ -56,6 +56,14 @@ impl<'a> Host<'a> {
         if let Some(writer) = &options.writer {
             spec.writer.clone_from(writer);
         }
+        if is_new {
+            spec.share.clone_from(&options.share);
+        } else if options.share.iter().any(|it| !spec.share.contains(it)) {
+            return Err(Error::invalid(
+                format!("{} is already declared, without sharing these", options.to),
+                "set spec.share in its Duplication, and omit --share",
+            ));
+        }
         Ok(Self {
             options,
             spec,
@@ -129,6 +137,7 @@ impl<'a> Host<'a> {
         }
         let mut spec = DuplicationSpec::new(source, remote);
         spec.writer.clone_from(&self.spec.writer);
+        spec.share.clone_from(&self.spec.share);
         spec.databases.clone_from(&self.spec.databases);
         for database in &mut spec.databases {
             std::mem::swap(&mut database.source, &mut database.target);

@@ -1,6 +1,6 @@
 //! The decisions of a gateway whose cluster has shards.
 
-use super::world::World;
+use super::world::{self, World};
 use crate::duplication::{
     Catalog, Command, CommandError, Facts, GroupReport, Remote, Sharding, Stay,
 };
@@ -35,8 +35,7 @@ fn add(database: u32) -> Command {
         target: database,
         ..Terms::default()
     };
-    let is_frozen = false;
-    Command::Add { terms, is_frozen }
+    world::add(terms)
 }
 
 fn writes(server_id: u32) -> Frontier {
@@ -165,8 +164,7 @@ fn keys_that_are_written_before_a_read_only_copy_has_closed_count_as_its_data() 
             direction,
             ..Terms::default()
         };
-        let is_frozen = false;
-        world.run(at, Command::Add { terms, is_frozen }).unwrap();
+        world.run(at, world::add(terms)).unwrap();
     }
     world.write(1);
     world.settle();

@@ -1,7 +1,9 @@
 //! Clusters of groups of instances around the real catalog. Logs and links are reduced to what the
 //! decisions depend on: order, durability and reachability.
 
-use crate::duplication::{Catalog, Command, CommandError, Facts, Holding, Holdings, Remote};
+use crate::duplication::{
+    Catalog, Command, CommandError, Comparison, Facts, Holding, Holdings, Remote, Surplus,
+};
 use crate::reservations::Frontier;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -14,6 +16,15 @@ pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Changed fields of the catalog, by the time of the change.
 type Log = BTreeMap<u64, Rc<Vec<(String, Option<Vec<u8>>)>>>;
 
+/// Returns the command that adds a running duplication without a writer.
+pub(super) fn add(terms: Terms) -> Command {
+    Command::Add {
+        terms,
+        is_frozen: false,
+        initial_writer: None,
+    }
+}
+
 #[derive(Default)]
 pub(super) struct Instance {
     pub(super) cluster: usize,
@@ -23,6 +34,8 @@ pub(super) struct Instance {
     pub(super) catalog: Catalog,
     /// Contents of database 0.
     pub(super) data: Frontier,
+    /// The last `FLUSHDB` of a client of this instance.
+    flush: Frontier,
     log: Log,
     durable: Log,
 }
@@ -52,13 +65,14 @@ impl Instance {
         self.is_master && self.catalog.gateway == self.group
     }
 
-    fn holdings(&self) -> Holdings {
-        let holding = Holding {
-            applied: self.data.clone(),
-            durable: self.data.clone(),
-            has_keys: self.data != Frontier::default(),
-        };
-        Holdings::from([(0, holding)])
+    fn surplus(&self, there: &Frontier) -> Surplus {
+        if there.lacks(&self.flush) > 0 {
+            Surplus::Unsafe
+        } else if there.lacks(&self.data) > 0 {
+            Surplus::Writes
+        } else {
+            Surplus::Nothing
+        }
     }
 }
 
@@ -130,11 +144,42 @@ impl World {
                 merges,
                 ..Terms::default()
             };
-            let is_frozen = false;
-            self.run(at, Command::Add { terms, is_frozen })
-                .unwrap()
-                .unwrap()
+            self.run(at, add(terms)).unwrap().unwrap()
         })
+    }
+
+    /// Adds one side of a duplication of database 0, and returns its id.
+    pub(super) fn add_side(&mut self, cluster: usize, other: usize, writer: Option<&str>) -> u64 {
+        let at = self.gateway(cluster);
+        let remote = NAMES[other].to_owned();
+        self.run(at, Command::Remote(remote.clone(), Remote::default()))
+            .unwrap();
+        let command = Command::Add {
+            terms: Terms {
+                remote,
+                ..Terms::default()
+            },
+            is_frozen: false,
+            initial_writer: writer.map(str::to_owned),
+        };
+        self.run(at, command).unwrap().unwrap()
+    }
+
+    fn holdings(&self, own: &Instance) -> Holdings {
+        let compare = |(ids, terms): (_, &Terms)| {
+            let mut all = self.instances.iter();
+            let other = all.find(|one| one.is_gateway() && NAMES[one.cluster] == terms.remote)?;
+            let surplus = own.surplus(&other.data);
+            Some(Comparison { ids, surplus })
+        };
+        let waiting = own.catalog.awaiting_comparison().into_iter();
+        let holding = Holding {
+            applied: own.data.clone(),
+            durable: own.data.clone(),
+            has_keys: own.data != Frontier::default(),
+            comparisons: waiting.filter_map(compare).collect(),
+        };
+        Holdings::from([(0, holding)])
     }
 
     pub(super) fn facts(&self, at: usize) -> Facts {
@@ -153,9 +198,9 @@ impl World {
             server_id: own.group,
             groups: near.iter().map(|one| one.group).collect(),
             database_count: 4,
-            own: own.holdings(),
+            own: self.holdings(own),
             remotes: gateways
-                .map(|one| (NAMES[one.cluster].into(), one.holdings()))
+                .map(|one| (NAMES[one.cluster].into(), self.holdings(one)))
                 .collect(),
             ..Facts::default()
         }
@@ -188,6 +233,13 @@ impl World {
             incarnation: at as u64,
         };
         own.data.join(&Frontier::up_to(origin, self.now));
+    }
+
+    /// Accepts a client's `FLUSHDB`.
+    pub(super) fn flush(&mut self, at: usize) {
+        self.write(at);
+        let own = &mut self.instances[at];
+        own.flush = own.data.clone();
     }
 
     /// Runs the periodic work of a primary.

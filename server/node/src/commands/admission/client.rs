@@ -15,8 +15,8 @@ use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
 use std::sync::atomic::Ordering;
 use tandem_link::quorum::Gate;
-use tandem_proto::Refusal;
-use tandem_proto::command::{CommandSpec, Flags, Rules};
+use tandem_proto::command::{CommandId, CommandSpec, Flags, Rules};
+use tandem_proto::{Code, Refusal};
 use tandem_store::StoreError;
 
 /// A client, inside or outside of `MULTI`.
@@ -35,6 +35,9 @@ impl Caller for Client {
         }
         if !is_well_formed(request) {
             return Err(Denial::Malformed);
+        }
+        if session.route.is_rw && server.instance.routing.refuses() {
+            check_standby(session, request)?;
         }
         if session.awaited.user_change.is_some() || spec.flags.contains(Flags::NO_AUTH) {
             majority::check_users(context, request.args)?;
@@ -158,6 +161,22 @@ fn waits_for_subscribers(context: &Context<'_>, spec: &CommandSpec) -> bool {
     (causes_events || spec.flags.contains(Flags::PUBSUB))
         && context.session.transaction.is_none()
         && server.has_publication_backlog()
+}
+
+/// Disconnects a client of an `rw-port` that refuses clients. A shard keeps that port open for the other shards and for
+/// tools, which log in and send `TANDEM`.
+#[cold]
+fn check_standby(session: &Session, request: Request<'_>) -> Result<(), Denial> {
+    let spec = request.spec();
+    let is_tool = session.route.is_tool || spec.id == CommandId::Tandem;
+    let uses_data = spec.is_write() || spec.shows_data(request.args);
+    if is_tool || !(uses_data || spec.id == CommandId::Ping) {
+        return Ok(());
+    }
+    Err(Denial::Disconnected(Refusal::fixed(
+        Code::ReadOnly,
+        "another cluster is the writer; connect to that one, or read through the client port",
+    )))
 }
 
 /// Decides how a client learns that its write is refused.

@@ -47,6 +47,7 @@ impl Worker {
                     }
                 }
                 Message::Rerouted => self.dismiss_rw_clients(),
+                Message::Refusing => self.dismiss(|it| it.route.is_rw && !it.route.is_tool),
                 Message::Renumbered => self.repeat_moved_waits(),
                 Message::Relocated => self.follow_layout(),
                 Message::Publication(publication, listeners) => {

@@ -1,6 +1,7 @@
 //! Two sharded clusters duplicate their partitions, while those move on both sides.
 
 use super::{Cluster, Follower, PARTITIONS, address, await_cleanup, key_of, keys_of, words};
+use crate::rw;
 use crate::support::{Client, Site, converged, free_port, pair, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -321,4 +322,42 @@ fn no_partition_starts_while_both_clusters_have_data_in_any() {
         await_value(gateway, &key_of(1), "kept");
     }
     assert_eq!(e0.client().integer(&["EXISTS", &key_of(2)]), 0);
+}
+
+#[test]
+fn a_sharded_standby_gets_the_users_turns_clients_away_and_reconnects() {
+    let start = |id| {
+        let more = ["--rw-port", "auto", "--rw-port-writer-only", "yes"];
+        Site::start(&[&words(id)[..], &more].concat())
+    };
+    let ([e0, e1], (w0, port), w1) = (sites(["1", "2"]), dialled("11"), start("12"));
+    Cluster::named("east", &[&e0, &e1]);
+    Cluster::named("west", &[&w0, &w1]);
+    e1.client().ok(&["SET", &key_of(1), "1"]);
+    e1.client().ok(&["ACL", "SETUSER", "app", "on", ">secret"]);
+    connect(&e0, &w0, &port);
+    e0.client().ok(&["DUP", "SHARE", "west", "USERS"]);
+    w0.client().ok(&["DUP", "SHARE", "east", "USERS"]);
+    until("the user has arrived", || w1.knows_user("app"));
+    e1.client().integer(&["ACL", "DELUSER", "app"]);
+    until("the user is deleted", || !w1.knows_user("app"));
+
+    for_all(&e0, "WRITER", &["east"]);
+    rw::open(&w1, 1);
+    let rw_port = rw::rw_port(&w1);
+    until("clients are turned away", || {
+        let mut client = Client::connect(rw_port);
+        client.ask(&["PING"]);
+        client.next_reply().is_some_and(|it| is_readonly(&it))
+    });
+    crate::support::status(&mut Client::connect(rw_port));
+
+    for one in duplications(&w0) {
+        let line = format!("DUP REMOVE {} {}", one.terms.database, one.id);
+        w0.client().expect(&[(&line, "OK")]);
+    }
+    e1.client().ok(&["SET", &key_of(1), "2"]);
+    for_all(&w0, "ADD", &["east", "WRITER", "east"]);
+    await_streaming(&w0);
+    await_value(&w0, &key_of(1), "2");
 }
