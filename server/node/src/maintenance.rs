@@ -14,6 +14,7 @@ pub(crate) mod save_conflicts;
 pub(crate) mod schedule;
 pub(crate) mod scrub;
 pub(crate) mod site_lag;
+pub(crate) mod standby;
 mod sweep;
 mod throttle;
 pub(crate) mod time_index;
