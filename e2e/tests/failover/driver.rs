@@ -9,6 +9,7 @@ mod ageing;
 mod archive;
 mod check;
 mod fault;
+mod sites;
 mod world;
 
 use std::time::Duration;

@@ -29,15 +29,15 @@ const PACE: Pace = Pace {
 };
 
 /// A cluster with a resource called `dm`, and its manifest.
-struct Site {
-    local: Local,
+pub(crate) struct Site {
+    pub(crate) local: Local,
     file: PathBuf,
-    rw: Instance,
+    pub(crate) rw: Instance,
     _directory: ScratchDirectory,
 }
 
 impl Site {
-    fn start(kind: &str, spec: &str) -> Self {
+    pub(crate) fn start(kind: &str, spec: &str) -> Self {
         let directory = ScratchDirectory::new(None).unwrap();
         let file = write_manifest(&directory, kind, spec);
         let local = Local::start_file(&file, TIMEOUT_FACTOR).unwrap();
@@ -55,11 +55,11 @@ impl Site {
     }
 
     /// Returns a proxy to its port for other clusters.
-    fn line(&self) -> Proxy {
+    pub(crate) fn line(&self) -> Proxy {
         Proxy::to_port(self.rw.address().port() + DUPLICATION_PORT_OFFSET).unwrap()
     }
 
-    fn invite(&self, guest: &Self, line: &Proxy, options: &str) {
+    pub(crate) fn invite(&self, guest: &Self, line: &Proxy, options: &str) {
         let port = line.port() + LINK_OFFSET;
         let words = format!(
             "kubectl invite dm --as bj --to tj --address 127.0.0.1:{port} {options} --local"
@@ -69,7 +69,7 @@ impl Site {
         guest.edit(|text| format!("{text}{}", String::from_utf8_lossy(&output.stdout)));
     }
 
-    fn edit(&self, change: impl FnOnce(&str) -> String) {
+    pub(crate) fn edit(&self, change: impl FnOnce(&str) -> String) {
         let before = std::fs::read_to_string(&self.file).unwrap();
         let after = change(&before);
         assert_ne!(before, after);
@@ -81,7 +81,7 @@ impl Site {
     }
 
     /// Returns the status of its only Duplication.
-    fn duplication(&self) -> Value {
+    pub(crate) fn duplication(&self) -> Value {
         let status = status_json(&self.local);
         let mut all = status["duplications"].as_object().into_iter().flatten();
         all.next().map(|(_, one)| one.clone()).unwrap_or_default()
