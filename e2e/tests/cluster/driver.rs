@@ -10,6 +10,7 @@ mod check;
 mod evidence;
 mod fault;
 mod load;
+mod site;
 mod world;
 
 use std::fmt::Debug;
@@ -82,7 +83,7 @@ fn play_seed(
     let operator = Operator::install(&stage)?;
     let mut random = Rng::with_seed(seed);
     let mut world = World::draw(&stage, &operator, &evidence, kind, &mut random)?;
-    let faults = faults.map_or_else(|| Fault::shuffled(&mut random), <[Fault]>::to_vec);
+    let faults = faults.map_or_else(|| Fault::shuffled(kind, &mut random), <[Fault]>::to_vec);
     evidence.note(format_args!("seed {seed}: {kind:?}, {faults:?}"));
     let played = play(&mut world, &faults, end, &mut random);
     if let Err(error) = &played {
@@ -114,6 +115,9 @@ fn play(
     if Fault::needs_tls(faults).unwrap_or_else(|| random.bool()) {
         world.enable_tls(false)?;
         world.encrypt_clients()?;
+    }
+    if faults.first().is_some_and(|it| it.is_of_site()) {
+        site::configure(world);
     }
     world.start().context("the start")?;
     check::heals(world, true).context("the start")?;

@@ -13,7 +13,8 @@ use tandem_proto::status::LinkState;
 
 use super::check;
 use super::load::Load;
-use super::world::{CERTIFICATE, World};
+use super::site::{self, Volumes};
+use super::world::{CERTIFICATE, Kind, World};
 
 /// Duration of a fault that the operator must sit out. It exceeds `restartHungMs` and the operator's Lease.
 const OUTAGE: Duration = Duration::from_secs(25);
@@ -42,10 +43,14 @@ pub(super) enum Fault {
     ApiStopped,
     /// The API server accepts requests, and does not answer them.
     ApiHung,
+    /// All instances of a group, or of one side of a duplication, stay away for longer than every bound.
+    SiteLost,
+    /// The same, and they return with empty volumes.
+    SiteWiped,
 }
 
 impl Fault {
-    pub(super) const ALL: [Self; 15] = [
+    pub(super) const ALL: [Self; 17] = [
         Self::Crash,
         Self::Hang,
         Self::NewAddress,
@@ -61,11 +66,16 @@ impl Fault {
         Self::OperatorBlind,
         Self::ApiStopped,
         Self::ApiHung,
+        Self::SiteLost,
+        Self::SiteWiped,
     ];
 
-    pub(super) fn shuffled(random: &mut Rng) -> Vec<Self> {
+    /// Returns the faults that suit a resource. Those of a site come last, because they shorten a bound for good.
+    pub(super) fn shuffled(kind: Kind, random: &mut Rng) -> Vec<Self> {
         let mut all = Self::ALL.to_vec();
+        all.retain(|it| kind.has_sites() || !it.is_of_site());
         random.shuffle(&mut all);
+        all.sort_by_key(|it| it.is_of_site());
         if Self::needs_tls(&all) == Some(true) {
             all.retain(|it| *it != Self::TlsTurnedOn);
         }
@@ -79,6 +89,10 @@ impl Fault {
             Self::TlsTurnedOn => Some(false),
             _ => None,
         })
+    }
+
+    pub(super) fn is_of_site(self) -> bool {
+        matches!(self, Self::SiteLost | Self::SiteWiped)
     }
 
     /// Whether it affects only the operator or the API server, and must therefore cost clients nothing.
@@ -139,6 +153,8 @@ impl Fault {
             Self::OperatorBlind => blind(world, &leader, random)?,
             Self::ApiStopped => stage.stop_apiserver()?,
             Self::ApiHung => stage.pause_etcd()?,
+            Self::SiteLost => site::lose(world, load, Volumes::Kept, random)?,
+            Self::SiteWiped => site::lose(world, load, Volumes::Emptied, random)?,
         }
         if self.is_of_control_plane() {
             sleep(OUTAGE);

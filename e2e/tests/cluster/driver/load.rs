@@ -8,7 +8,7 @@ use tandem_e2e::cluster::{timeout_factor, wait_until};
 use tandem_e2e::driver::health::REPORT_LIMIT;
 use tandem_e2e::driver::modules;
 use tandem_e2e::story::ledger::Pace;
-use tandem_e2e::story::{Ledger, Writers};
+use tandem_e2e::story::{Instance, Ledger, Writers};
 
 use super::world::World;
 
@@ -34,13 +34,18 @@ impl Load {
     pub(super) fn start(&mut self, world: &World) -> Result<()> {
         for copies in world.copies()? {
             for entrance in copies.entrances {
-                self.started_count += 1;
-                let name = format!("{}n{}-", copies.tag, self.started_count);
-                let writers = Writers::start(&name, &[entrance], 1, pace());
-                self.writers.push((copies.tag.clone(), writers));
+                self.start_one(entrance, &copies.tag);
             }
         }
         self.wait_for_more()
+    }
+
+    /// Starts one more writer, without waiting until it is served.
+    pub(super) fn start_one(&mut self, entrance: Instance, tag: &str) {
+        self.started_count += 1;
+        let name = format!("{tag}n{}-", self.started_count);
+        let writers = Writers::start(&name, &[entrance], 1, pace());
+        self.writers.push((tag.to_owned(), writers));
     }
 
     /// Waits until every writer is served.

@@ -57,6 +57,14 @@ impl Kind {
         Self::Duplication,
     ];
 
+    /// Whether it has several groups that accept writes to the same data.
+    pub(super) fn has_sites(self) -> bool {
+        matches!(
+            self,
+            Self::DoubleMaster | Self::HubCluster | Self::Duplication
+        )
+    }
+
     /// Returns the names of the resources that have instances.
     fn fleets(self) -> Vec<String> {
         match self {
@@ -73,9 +81,9 @@ pub(super) struct World<'a> {
     pub(super) operator: &'a Operator<'a>,
     pub(super) evidence: &'a Evidence<'a>,
     pub(super) authority: Authority,
-    kind: Kind,
+    pub(super) kind: Kind,
     /// The specification of each fleet.
-    spec: Value,
+    pub(super) spec: Value,
     /// Number of instances of each fleet.
     instance_count: usize,
     /// Present once the clients use TLS.
