@@ -88,6 +88,26 @@ impl World {
         Ok(Some(is_done.then_some(()).ok_or_else(|| "refused".into())))
     }
 
+    /// Promotes an instance in Async mode, which ends the charter of the voters that it reaches.
+    pub(crate) fn promote_async(
+        &mut self,
+        name: &InstanceName,
+        epoch: Epoch,
+        collect_from: &[InstanceName],
+    ) -> Result<Result<(), String>, String> {
+        let outcome = self.promote(name, epoch, collect_from)?;
+        if outcome.is_err() {
+            return Ok(outcome);
+        }
+        self.instances.get_mut(name).unwrap().quorum = None;
+        for other in self.in_reach_of(name) {
+            if let Some(quorum) = &mut self.instances.get_mut(&other).unwrap().quorum {
+                quorum.charter = None;
+            }
+        }
+        Ok(outcome)
+    }
+
     /// Lets the leaders lead, and the voters without one elect.
     pub(crate) fn run_voters(&mut self, ms: u64) -> Result<(), String> {
         let mut names = Vec::new();

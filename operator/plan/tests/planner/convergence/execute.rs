@@ -99,7 +99,9 @@ impl World {
                 epoch,
                 collect_from,
                 ..
-            } if self.claim_is(instance, *epoch) => self.promote(instance, *epoch, collect_from),
+            } if self.claim_is(instance, *epoch) => {
+                self.promote_async(instance, *epoch, collect_from)
+            }
             Step::Promote { .. } => Ok(Err("claim moved on".into())),
             Step::Fence {
                 instance,
@@ -289,7 +291,11 @@ impl World {
         let alone = self.instances[name].data.clone();
         let target = self.instances.get_mut(primary).ok_or("unknown")?;
         merge(&mut target.data, &alone);
+        let is_async = target.quorum.is_none();
         let instance = self.instances.get_mut(name).ok_or("unknown")?;
+        if is_async {
+            instance.quorum = None;
+        }
         instance.role = Role::Replica;
         instance.epoch = epoch;
         instance.links.clear();

@@ -227,7 +227,7 @@ impl World {
                 continue;
             }
             let before = self.instances[&instance].epoch;
-            let was_promoted = self.promote(&instance, epoch, &[])?.is_ok() && before < epoch;
+            let was_promoted = self.promote_async(&instance, epoch, &[])?.is_ok() && before < epoch;
             let group = self.instances[&instance].server_id;
             let groups = &self.fleet.groups;
             let group = groups.iter().find(|found| found.server_id == group);
