@@ -73,14 +73,16 @@ pub struct Evidence {
     pub sources: Vec<Source>,
     /// The longest wait for sites that do not answer; `None` for no limit. With 0, it waits for no site at all.
     pub timeout_ms: Option<u64>,
-    /// Whether it has ever had a role. Until then, it may still be told of other sites.
-    pub has_role: bool,
+    /// Whether it has been told its role and its members. Until then, it may still learn of other sites.
+    pub is_introduced: bool,
     /// Whether it accepts writes as the primary.
     pub is_primary: bool,
     /// Whether it has started without keys, and the first copy of a duplication is not complete.
     pub is_unfilled: bool,
     /// Whether it is a new master, and its first attempts to reach the others have failed.
     pub is_first: bool,
+    /// Whether it has a new data directory, although its group has had a primary before.
+    pub is_rebuilt: bool,
     /// Whether a replica of this instance serves clients.
     pub has_serving_replica: bool,
 }
@@ -90,6 +92,8 @@ pub struct Evidence {
 pub enum Wait {
     /// The first copy of a duplication.
     Copy,
+    /// Any other site, to replace the data that this one has lost.
+    Data,
     /// The writes that a serving site is sending.
     Writes,
     /// Any answer of another site.
@@ -105,6 +109,10 @@ impl std::fmt::Display for Wait {
             Self::Copy => {
                 "it has no data yet, and waits for the first copy of its duplication; to serve without it, pause or \
                  remove the duplication"
+            }
+            Self::Data => {
+                "its site has lost its data, and waits for another site; to serve an empty database, set \
+                 `return-timeout` to 0"
             }
             Self::Writes => "it is receiving the writes that it has missed from another site",
             Self::Answer { left_ms: Some(_) } => {
@@ -186,7 +194,7 @@ impl Return {
         }
         let is_met = |need: &Need| is_met(need, &evidence.sources, table, now);
         if evidence.needs.is_empty() || (!is_behind && evidence.needs.iter().all(is_met)) {
-            if evidence.has_role {
+            if evidence.is_introduced {
                 self.phase = Phase::Current;
             }
             return None;
@@ -194,8 +202,12 @@ impl Return {
         if self.is_unconfirmed() {
             return None;
         }
-        if is_behind && evidence.timeout_ms != Some(0) {
+        let may_wait = evidence.timeout_ms != Some(0);
+        if is_behind && may_wait {
             return Some(Wait::Writes);
+        }
+        if evidence.is_rebuilt && may_wait {
+            return Some(Wait::Data);
         }
         let left_ms = self.left_ms(evidence, now);
         if left_ms == Some(0) {

@@ -9,6 +9,7 @@ use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::freshness::{CURRENT_MS, Evidence, Need, Wait};
+use tandem_proto::Epoch;
 use tandem_proto::status::LinkKind;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
@@ -26,6 +27,8 @@ pub(crate) struct Returning {
     was_empty: bool,
     /// Whether it had no records either.
     is_new: bool,
+    /// Whether its data directory had never had a role.
+    was_blank: bool,
     /// Since when clients are kept out.
     closed_at: Option<Instant>,
 }
@@ -36,8 +39,9 @@ impl Returning {
         let store = &server.instance.store;
         Self {
             server: Arc::clone(server),
-            was_empty: store.selectable().all(|it| it.cells.keys() == 0),
+            was_empty: has_no_keys(&server.instance),
             is_new: store.opened().all(|it| it.commit().history.vv.is_empty()),
+            was_blank: server.instance.meta().epoch == Epoch::NONE,
             closed_at: None,
         }
     }
@@ -107,7 +111,10 @@ impl Returning {
         let instance = &self.server.instance;
         let freshness = &instance.freshness;
         // Read first: an operator announces a copy before it assigns a role.
-        let has_role = instance.meta().role != StoredRole::Waiting;
+        let meta = instance.meta();
+        let is_blank_and_managed = self.is_new && self.was_blank && instance.is_managed();
+        // An operator can promote an instance before it lists the members.
+        let awaits_members = is_blank_and_managed && meta.members.is_empty();
         let catalog = instance.catalog.known();
         if !self.was_empty || !catalog.databases().is_empty() {
             freshness.announce_copy(false);
@@ -118,7 +125,8 @@ impl Returning {
         let mut evidence = Evidence {
             needs: instance.other_writers().into_iter().map(need).collect(),
             timeout_ms: timeout.map(|it| it.as_millis() as u64),
-            has_role,
+            is_introduced: meta.role != StoredRole::Waiting && !awaits_members,
+            is_rebuilt: is_blank_and_managed && meta.epoch > Epoch::FIRST && has_no_keys(instance),
             is_primary: instance.is_writable(),
             is_unfilled: self.was_empty && awaits_copy && !has_moved_partition(instance),
             has_serving_replica: freshness.has_serving_replica(CURRENT_MS),
@@ -133,6 +141,10 @@ impl Returning {
         }
         evidence
     }
+}
+
+fn has_no_keys(instance: &Instance) -> bool {
+    instance.store.selectable().all(|it| it.cells.keys() == 0)
 }
 
 /// Whether the link to another master has failed without ever having worked.

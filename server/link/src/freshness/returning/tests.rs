@@ -31,7 +31,7 @@ impl Site {
             evidence: Evidence {
                 needs: vec![need],
                 timeout_ms: Some(30_000),
-                has_role: true,
+                is_introduced: true,
                 is_primary: true,
                 ..Evidence::default()
             },
@@ -123,4 +123,14 @@ fn an_empty_site_waits_for_its_first_copy_without_a_limit() {
     assert_eq!(site.review(900_000), Some(Wait::Copy));
     let beside_serving_master = site.hears(901_000, Standing::Serving, Some(901_000));
     assert_eq!(beside_serving_master, None);
+}
+
+#[test]
+fn a_site_that_has_lost_its_data_waits_without_a_limit() {
+    let mut site = Site::new();
+    site.evidence.is_rebuilt = true;
+    site.evidence.is_first = true;
+    assert_eq!(site.review(3_600_000), Some(Wait::Data));
+    site.evidence.timeout_ms = Some(0);
+    assert_eq!(site.review(3_600_001), None);
 }
