@@ -39,6 +39,7 @@ pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Obser
         obstacles: runtime.obstacles(),
         room: runtime.room(),
         shard_groups: runtime.shard_groups(),
+        is_filled_remotely: runtime.is_filled_remotely(),
     };
     observed.forget_former_successors();
     Ok(observed)

@@ -46,6 +46,8 @@ pub struct Observed {
     pub room: BTreeMap<GroupName, Room>,
     /// For a shard: the groups of all shards of its cluster, in the same order for each.
     pub shard_groups: Vec<ShardGroup>,
+    /// Whether a duplication would fill the resource again if it lost its data.
+    pub is_filled_remotely: bool,
 }
 
 /// Identity of the data on a volume.

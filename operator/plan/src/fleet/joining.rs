@@ -37,7 +37,8 @@ pub(super) fn hold_back_clients(fleet: &Fleet, groups: &mut [GroupState<'_>], ob
 fn pass_over_returning(fleet: &Fleet, groups: &mut [GroupState<'_>], observed: &Observed) {
     let is_returning = |group: &GroupState<'_>| {
         let status = observed.fresh_status(group.decision.state.serving()?, &fleet.timing)?;
-        Some(status.returning().is_some())
+        // A primary that has not been told its members cannot know that it is behind them.
+        Some(status.returning().is_some() || status.members.is_empty())
     };
     let serves = |group: &GroupState<'_>| group.takes_clients && is_returning(group) == Some(false);
     if !groups.iter().any(serves) {

@@ -11,6 +11,7 @@ use super::decision::{Clock, Decision, Group};
 use super::preferences::state_preferences;
 use super::roll::Roll;
 use crate::claim::Claim;
+use crate::election::total_records;
 use crate::electorate::Electorate;
 use crate::observed::{Observed, link_to, promised};
 use crate::outcome::{ClaimStep, Waiting};
@@ -53,10 +54,15 @@ pub(super) fn next_electorate(
     if !group.is_quorum {
         return None;
     }
-    if let Some(claim) = claim {
-        return claim.electorate.clone();
-    }
     let mut electorate = first_seats(group, observed, clock);
+    if let Some(claim) = claim {
+        let claimed = claim.electorate.as_ref()?;
+        if !is_rebuilt(group, claimed, observed, clock) {
+            return Some(claimed.clone());
+        }
+        electorate.version = claimed.version + 1;
+        return Some(electorate);
+    }
     if has_history {
         // The claim was lost, and with it the voters. Any instance may have the only copy of a write.
         let id = |(name, status): (&InstanceName, Option<&InstanceStatus>)| {
@@ -65,6 +71,23 @@ pub(super) fn next_electorate(
         electorate.earlier = statuses(group.instances, observed, clock).map(id).collect();
     }
     Some(electorate)
+}
+
+/// Whether every voter has come back on a new, empty volume, and another site can fill the group again. No write is left
+/// for the old voters to protect. Without another site, a person has to accept the loss.
+fn is_rebuilt(
+    group: Group<'_>,
+    claimed: &Electorate,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> bool {
+    let is_new = |name: &InstanceName| {
+        let status = observed.fresh_status(name, clock.timing);
+        status.is_some_and(|it| !claimed.has_seat(name, it) && total_records(it) == 0)
+    };
+    let mut others = observed.claims.keys().filter(|name| *name != group.name);
+    let has_other_site = observed.is_filled_remotely || others.next().is_some();
+    has_other_site && claimed.seats.keys().chain(group.instances).all(is_new)
 }
 
 /// Returns the voters of a primary that is adopted, if it leads a quorum.

@@ -231,11 +231,16 @@ impl Default for InstanceFixture {
 
 /// Returns the plan for a fixture of a `DoubleMaster`.
 pub(crate) fn plan_of(yaml: &str) -> FleetPlan {
+    edited_pair_plan_of(yaml, |_| ())
+}
+
+/// Returns the plan for a fixture of a `DoubleMaster`, after `edit` has changed the observations.
+pub(crate) fn edited_pair_plan_of(yaml: &str, edit: impl FnOnce(&mut Observed)) -> FleetPlan {
     let mut fixture: Fixture<DoubleMasterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
     let spec = fixture.spec.take();
     let mut spec = spec.unwrap_or_else(|| serde_json::from_str("{}").expect("defaults"));
     spec.server_ids.get_or_insert(ServerIds { a: 1, b: 2 });
-    plan_for(&DoubleMaster::new("dm", spec), fixture, |_| ())
+    plan_for(&DoubleMaster::new("dm", spec), fixture, edit)
 }
 
 /// Returns the plan for a fixture of a `HubCluster`, as text.
@@ -311,6 +316,7 @@ fn plan_for<K: Kind, S>(
         services: fixture.services,
         room: [(GroupName::a(), Room::Nodes(free.collect()))].into(),
         shard_groups: Vec::new(),
+        is_filled_remotely: false,
         attempts: fixture
             .attempts
             .into_iter()

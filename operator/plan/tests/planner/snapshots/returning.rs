@@ -6,8 +6,8 @@ use tandem_plan::fleet::FleetPlan;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::sites::SitesStatus;
 
-use super::fixture::edited_plan_of;
-use super::inspect::{message, target};
+use super::fixture::{edited_pair_plan_of, edited_plan_of};
+use super::inspect::{claimant, message, target};
 use super::pair::{HEALTHY_PAIR, pair};
 
 fn status<'o>(observed: &'o mut Observed, name: &str) -> &'o mut InstanceStatus {
@@ -21,7 +21,7 @@ fn status<'o>(observed: &'o mut Observed, name: &str) -> &'o mut InstanceStatus 
 }
 
 fn with_returning(names: &[&str]) -> FleetPlan {
-    edited_plan_of(&pair(HEALTHY_PAIR, [""; 4]), |observed| {
+    edited_pair_plan_of(&pair(HEALTHY_PAIR, [""; 4]), |observed| {
         for name in names {
             status(observed, name).sites = Some(Box::new(SitesStatus {
                 returning: Some("it waits".into()),
@@ -57,9 +57,38 @@ instances:
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
 "
     );
-    let plan = edited_plan_of(&failed, |observed| {
+    let plan = edited_pair_plan_of(&failed, |observed| {
         status(observed, "dm-a-1").links[0].lag_ms = 70_746;
     });
     let start = plan.groups[0].failover.as_ref().expect("a failover");
     assert_eq!(start.loss.unseen_ms, 70_000);
+}
+
+#[test]
+fn a_master_that_does_not_know_its_members_yet_gets_no_clients() {
+    let plan = edited_pair_plan_of(&pair(HEALTHY_PAIR, [""; 4]), |observed| {
+        status(observed, "dm-a-0").members.clear();
+    });
+    assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
+}
+
+#[test]
+fn a_quorum_that_has_lost_all_volumes_starts_again_only_if_another_site_fills_it() {
+    let plan = |last: &str, is_filled_remotely| {
+        let yaml = format!(
+            "
+spec: {{}}
+claims: {{a: {{epoch: 1, instance: sm-a-0, voters: [sm-a-0, sm-a-1, sm-a-2]}}}}
+instances:
+  sm-a-0: {{directory: new-0, members: [1]}}
+  sm-a-1: {{directory: new-1, members: [1]}}
+  sm-a-2: {last}
+"
+        );
+        edited_plan_of(&yaml, |it| it.is_filled_remotely = is_filled_remotely)
+    };
+    let new = "{directory: new-2, members: [1]}";
+    assert_eq!(claimant(&plan(new, true)), Some("sm-a-0"));
+    assert_eq!(claimant(&plan(new, false)), None);
+    assert_eq!(claimant(&plan("{exited: 500}", true)), None);
 }
