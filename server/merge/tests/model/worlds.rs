@@ -9,7 +9,7 @@ mod scripted;
 mod world;
 
 use tandem_merge::rules::{Rule, without};
-use world::{Failure, World};
+use world::{Failure, Patience, World};
 
 fn number(name: &str, default: u64) -> u64 {
     std::env::var(name)
@@ -53,6 +53,32 @@ fn every_world_converges_to_what_the_oracle_says() {
             });
         }
     });
+}
+
+#[test]
+fn no_absence_loses_what_the_absent_group_may_have_renewed() {
+    let first = number("TANDEM_WORLD_SEED", 0);
+    let count = number("TANDEM_WORLDS", tandem_support::tier::seeds(1000));
+    let run = |seed, verbose| {
+        let mut world = World::new(seed, None, None);
+        world.verbose = verbose;
+        (world.run_with_absence(Patience::OfTheRule), world.trace)
+    };
+    let mut removed = 0;
+    for seed in first..first + count {
+        match run(seed, false).0 {
+            Ok(keys) => removed += keys,
+            Err(failure) => panic!("{}seed {seed}: {failure:?}", run(seed, true).1),
+        }
+    }
+    assert!(removed > 0, "no key expired during an absence");
+}
+
+#[test]
+fn waiting_for_an_absent_group_is_needed() {
+    let run = |seed| World::new(seed, None, None).run_with_absence(Patience::None);
+    let mut failures = (0..1_000).filter_map(|seed| run(seed).err());
+    assert!(failures.any(|it| it.class == "swept in an absence"));
 }
 
 /// Disables a rule and runs worlds until one fails. Leftover garbage does not count as a failure.

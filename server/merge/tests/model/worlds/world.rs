@@ -1,6 +1,10 @@
 //! A random world: groups of one or two instances, with links and faults. At the end it heals the faults, replicates
 //! until nothing changes, and compares every instance with the oracle.
 
+mod absence;
+
+pub(crate) use absence::Patience;
+
 use super::oracle::{self, Act, Cell, Entry, Part, covers, within};
 use crate::random::Random;
 use std::collections::{BTreeMap, BTreeSet};
@@ -117,6 +121,7 @@ pub(crate) struct World {
     writer: Vec<usize>,
     down: BTreeSet<usize>,
     zombies: BTreeSet<usize>,
+    absence: Option<absence::Absence>,
     edges: Vec<(usize, usize)>,
     sessions: Vec<Session>,
     trees: Vec<Tree>,
@@ -185,6 +190,7 @@ impl World {
             writer,
             down: BTreeSet::new(),
             zombies: BTreeSet::new(),
+            absence: None,
             edges,
             sessions: Vec::new(),
             trees: Vec::new(),
@@ -426,7 +432,8 @@ impl World {
 
     fn open_link(&mut self) {
         let (src, dst) = self.pick_link();
-        if src == dst || self.down.contains(&src) || self.down.contains(&dst) {
+        let is_down = self.down.contains(&src) || self.down.contains(&dst);
+        if src == dst || is_down || self.is_cut(src, dst) {
             return;
         }
         let held = self.held(dst);
@@ -719,6 +726,7 @@ impl World {
     fn start_from_now(&mut self) {
         let (src, dst) = self.pick_link();
         if !self.is_writer(dst)
+            || self.is_cut(src, dst)
             || self.group(src) == self.group(dst)
             || self.down.contains(&src)
             || self.down.contains(&dst)
