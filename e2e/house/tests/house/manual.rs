@@ -110,14 +110,24 @@ fn citations_and_anchors_are_recognised() {
     assert_eq!(Vec::from_iter(anchors(page)), ["a", "rule-9-x-or-y"]);
 }
 
+fn words_of(page: &str) -> usize {
+    let prose = page.split("```").step_by(2).flat_map(str::split_whitespace);
+    let is_word = |word: &&str| word.contains(char::is_alphanumeric);
+    prose.filter(is_word).count()
+}
+
 #[test]
 fn each_page_is_within_its_word_limit() {
     let mut words = BTreeMap::new();
     for (path, text) in texts() {
         if has_extension(&path, "md") && !REFERENCE_PAGES.iter().any(|it| path.starts_with(it)) {
-            let prose = text.split("```").step_by(2).flat_map(str::split_whitespace);
-            let is_word = |word: &&str| word.contains(char::is_alphanumeric);
-            words.insert(path, prose.filter(is_word).count());
+            let count = if path == "CHANGELOG.md" {
+                // Each release is read by itself.
+                text.split("\n## ").map(words_of).max().unwrap()
+            } else {
+                words_of(&text)
+            };
+            words.insert(path, count);
         }
     }
     assert!(words.len() > 20, "only {} pages were found", words.len());
