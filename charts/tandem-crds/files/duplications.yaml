@@ -295,7 +295,7 @@ spec:
                       type: integer
                     lagSeconds:
                       default: 0
-                      description: Age of the oldest write that the other cluster lacks, in seconds.
+                      description: Seconds by which either cluster is behind the other.
                       minimum: 0.0
                       type: integer
                     observedForce:
@@ -333,7 +333,7 @@ spec:
                 type: array
               lagSeconds:
                 default: 0
-                description: Age of the oldest write that the other cluster lacks, in seconds.
+                description: Seconds by which either cluster is behind the other.
                 minimum: 0.0
                 type: integer
               observedAt:
