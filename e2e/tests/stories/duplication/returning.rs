@@ -20,7 +20,8 @@ fn detach(writer: &Site, standby: &Site) -> Result<()> {
 #[test]
 fn a_standby_refuses_writes_before_it_has_connected() -> Result<()> {
     let _story = Story::begin();
-    let [east, mut west] = Site::two(&[])?;
+    // Otherwise it would answer `LOADING` after its restart.
+    let [east, mut west] = Site::two(&[("return-timeout", "0")])?;
     west.line.cut();
     west.refuses(
         "DUP ADD 0 east DIRECTION in WRITER east",

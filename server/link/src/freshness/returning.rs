@@ -188,8 +188,9 @@ impl Return {
         let of_sources = evidence.sources.iter().filter_map(|it| it.busy_ms(now));
         self.busy_ms = self.busy_ms.max(of_sources.max());
 
+        let may_wait = evidence.timeout_ms != Some(0);
         let is_own_cluster = |it: &Source| it.scope == Scope::All && it.is_caught_up(now);
-        if evidence.is_unfilled && !evidence.sources.iter().any(is_own_cluster) {
+        if may_wait && evidence.is_unfilled && !evidence.sources.iter().any(is_own_cluster) {
             return Some(Wait::Copy);
         }
         let is_met = |need: &Need| is_met(need, &evidence.sources, table, now);
@@ -202,7 +203,6 @@ impl Return {
         if self.is_unconfirmed() {
             return None;
         }
-        let may_wait = evidence.timeout_ms != Some(0);
         if is_behind && may_wait {
             return Some(Wait::Writes);
         }
