@@ -315,6 +315,7 @@ fn unusual() -> Config {
         sync-voters a:1 [::1]:2\nquorum-timeout 900\nelection-timeout 0\n\
         throttle-bytes-per-second 1000\nmax-rsync-parallel-num 2\n\
         sync-window-bytes 1mb\nmax-clock-skew 0\nhz 20\nbusy-reply-threshold 0\nmember-absence-bound 60\n\
+        return-timeout forever\nmax-site-lag 5\non-absent-site stop\n\
         accept-damaged-data yes\ndisable-thp no\nhub yes\npeer-log-limit 1gb\npeer-log-max-age 60\n\
         commandlog-request-larger-than -1\ncommandlog-large-request-max-len 0\n\
         commandlog-reply-larger-than 0\ncommandlog-large-reply-max-len 9223372036854775807\n\

@@ -58,7 +58,7 @@ instances:
 "
     );
     let plan = edited_pair_plan_of(&failed, |observed| {
-        status(observed, "dm-a-1").links[0].lag_ms = 70_746;
+        status(observed, "dm-a-1").links[0].lag_ms = 70_000 + 500 + 746;
     });
     let start = plan.groups[0].failover.as_ref().expect("a failover");
     assert_eq!(start.loss.unseen_ms, 70_000);

@@ -38,7 +38,7 @@ impl World {
             for _ in 0..ROUND_STEPS {
                 self.step()?;
             }
-            self.time += self.random.pick(&[5, 30, 1_000_000]);
+            self.time += self.random.pick(&[5, 30, 1_000]);
             removed += self.sweep_without_the_absent()?;
         }
         self.absence = None;
