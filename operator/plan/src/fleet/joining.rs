@@ -35,17 +35,21 @@ pub(super) fn hold_back_clients(fleet: &Fleet, groups: &mut [GroupState<'_>], ob
 /// Clears `takes_clients` of the members whose primary answers `LOADING`, if another one serves. Otherwise the Services
 /// stay, so that clients see the reason and need no new route afterwards.
 fn pass_over_returning(fleet: &Fleet, groups: &mut [GroupState<'_>], observed: &Observed) {
-    let is_returning = |group: &GroupState<'_>| {
-        let status = observed.fresh_status(group.decision.state.serving()?, &fleet.timing)?;
-        // A primary that has not been told its members cannot know that it is behind them.
-        Some(status.returning().is_some() || status.members.is_empty())
+    let status = |group: &GroupState<'_>| {
+        observed.fresh_status(group.decision.state.serving()?, &fleet.timing)
     };
-    let serves = |group: &GroupState<'_>| group.takes_clients && is_returning(group) == Some(false);
+    // A primary that has not been told its members cannot know that it is behind them.
+    let is_returning = |it: &InstanceStatus| it.returning().is_some() || it.members.is_empty();
+    // New masters wait for each other for a moment, which is no reason to move clients.
+    let is_new = |it: &InstanceStatus| it.epoch <= Epoch::FIRST && total_records(it) == 0;
+    let serves = |group: &GroupState<'_>| {
+        group.takes_clients && status(group).is_some_and(|it| !is_returning(it) && !is_new(it))
+    };
     if !groups.iter().any(serves) {
         return;
     }
     for group in groups {
-        group.takes_clients &= is_returning(group) != Some(true);
+        group.takes_clients &= !status(group).is_some_and(is_returning);
     }
 }
 

@@ -8,7 +8,7 @@ use tandem_proto::status::sites::SitesStatus;
 
 use super::fixture::{edited_pair_plan_of, edited_plan_of};
 use super::inspect::{claimant, message, target};
-use super::pair::{HEALTHY_PAIR, pair};
+use super::pair::{ALL_WRITES, HEALTHY_PAIR, pair};
 
 fn status<'o>(observed: &'o mut Observed, name: &str) -> &'o mut InstanceStatus {
     let is_it = |(it, _): &(&InstanceName, _)| it.as_str() == name;
@@ -21,7 +21,7 @@ fn status<'o>(observed: &'o mut Observed, name: &str) -> &'o mut InstanceStatus 
 }
 
 fn with_returning(names: &[&str]) -> FleetPlan {
-    edited_pair_plan_of(&pair(HEALTHY_PAIR, [""; 4]), |observed| {
+    edited_pair_plan_of(&pair(HEALTHY_PAIR, [ALL_WRITES; 4]), |observed| {
         for name in names {
             status(observed, name).sites = Some(Box::new(SitesStatus {
                 returning: Some("it waits".into()),
@@ -66,7 +66,7 @@ instances:
 
 #[test]
 fn a_master_that_does_not_know_its_members_yet_gets_no_clients() {
-    let plan = edited_pair_plan_of(&pair(HEALTHY_PAIR, [""; 4]), |observed| {
+    let plan = edited_pair_plan_of(&pair(HEALTHY_PAIR, [ALL_WRITES; 4]), |observed| {
         status(observed, "dm-a-0").members.clear();
     });
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
