@@ -36,7 +36,8 @@ fn killed_primaries_of_the_hub_and_of_a_member_are_replaced() {
     writers.wait_for_more(500).unwrap();
 
     let ledger = writers.finish().unwrap();
-    assert_ne!(after.primary("hub").unwrap().name, hub.name);
+    // The voters may elect the same instance again, if it restarts in time.
+    assert_ne!(after.primary("hub").unwrap().pid, hub.pid);
     assert_ne!(after.primary("bj").unwrap().name, member.name);
     assert_eq!(
         after.group("bj").unwrap().server_id,
