@@ -1,12 +1,13 @@
 //! Edits of `spec.maintenance` while clients write.
 
 use rustix::process::Signal;
+use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::local::Report;
 use tandem_e2e::story::{Local, Story, wait_until_equal};
 
 use super::support::{
-    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, wait_for_later_epoch,
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, lose_disk, nothing_is_lost, wait_for_later_epoch,
     wait_for_report, write_manifest, writer,
 };
 
@@ -97,4 +98,41 @@ fn rw_leaves_a_master_whose_only_durable_replica_is_fenced() {
     light_load(&local, &["rw"]).finish().unwrap();
     let has_moved = |_: &Report| writer(&local).slot != old.slot;
     wait_for_report(&local, "-rw at the other master", has_moved);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_master_that_has_lost_its_volume_waits_for_the_other_also_after_a_restart() {
+    let _story = Story::begin();
+    let spec = "replicasPerMaster: 0, config: {return-timeout: '1'}";
+    let (local, edit) = start("DoubleMaster", spec);
+    let report = local.wait_until_ready().unwrap();
+    let [live, lost] = ["a", "b"].map(|slot| report.master(slot).unwrap());
+    let (live_at, lost_at) = (live.instance().unwrap(), lost.instance().unwrap());
+    live_at.ask::<()>(&["SET", "balance", "500"]).unwrap();
+    edit(&format!("fenced: [{}]", live.name));
+    let is_stopped = |report: &Report| report.member(&live.name).unwrap().role == "stopped";
+    wait_for_report(&local, "a stopped instance", is_stopped);
+
+    let wait_for_refusal = |before: Option<u32>| {
+        let is_new = |report: &Report| {
+            let pid = report.member(&lost.name).unwrap().pid;
+            pid.is_some() && pid != before
+        };
+        wait_for_report(&local, "another process", is_new);
+        let refuses = || lost_at.refuses(&["PING"], "has lost its data").map(Some);
+        wait_for("a refusal", HEAL_TIMEOUT, refuses).unwrap();
+        local.report().unwrap().member(&lost.name).unwrap().pid
+    };
+    lose_disk(&local, lost);
+    let first = wait_for_refusal(lost.pid);
+    local.signal(&lost.name, Signal::KILL).unwrap();
+    wait_for_refusal(first);
+
+    edit("");
+    let read = || lost_at.ask::<Option<u32>>(&["GET", "balance"]).map(Some);
+    assert_eq!(
+        wait_for("an answer", HEAL_TIMEOUT, read).unwrap(),
+        Some(500)
+    );
 }

@@ -2,12 +2,21 @@
 
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
-use tandem_e2e::story::Story;
+use tandem_e2e::story::{Instance, Story};
 
 use super::Site;
 use crate::support::HEAL_TIMEOUT;
 
 const LOCK: [&str; 4] = ["SET", "balance", "0", "NX"];
+
+/// Waits until an endpoint refuses clients for this reason, and checks that it grants no lock meanwhile.
+fn wait_for_refusal(at: Instance, reason: &str) -> Result<()> {
+    wait_for("a refusal", HEAL_TIMEOUT, || {
+        let granted = at.ask::<Option<String>>(&LOCK);
+        assert!(granted.is_err(), "{granted:?}");
+        at.refuses(&["PING"], reason).map(Some)
+    })
+}
 
 #[test]
 #[ignore = "long"]
@@ -22,11 +31,10 @@ fn a_rebuilt_cluster_gets_no_clients_until_it_is_filled() -> Result<()> {
     tj.local.stop()?;
     line.cut();
     tj.local.start_runtime(true)?;
-    wait_for("a refusal", HEAL_TIMEOUT, || {
-        let granted = tj.rw.ask::<Option<String>>(&LOCK);
-        assert!(granted.is_err(), "{granted:?}");
-        tj.rw.refuses(&["PING"], "first copy").map(Some)
-    })?;
+    wait_for_refusal(tj.rw, "first copy")?;
+    tj.local.stop()?;
+    tj.local.start_runtime(false)?;
+    wait_for_refusal(tj.rw, "first copy")?;
     ensure!(!tj.local.report()?.is("Ready"));
 
     line.heal();

@@ -77,11 +77,11 @@ pub struct Evidence {
     pub is_introduced: bool,
     /// Whether it accepts writes as the primary.
     pub is_primary: bool,
-    /// Whether it has started without keys, and the first copy of a duplication is not complete.
+    /// Whether it began without keys, and the first copy of a duplication is not complete.
     pub is_unfilled: bool,
     /// Whether it is a new master, and its first attempts to reach the others have failed.
     pub is_first: bool,
-    /// Whether it has a new data directory, although its group has had a primary before.
+    /// Whether its data directory has never served, although its group has had a primary before.
     pub is_rebuilt: bool,
     /// Whether a replica of this instance serves clients.
     pub has_serving_replica: bool,

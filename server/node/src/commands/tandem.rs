@@ -128,10 +128,7 @@ fn administer(
         }
         (Ok(Command::Instances(ids)), Some(links)) => stored(links.set_siblings(&ids), reply),
         (Ok(Command::LateWrites(is_on)), _) => stored(instance.expect_late_writes(is_on), reply),
-        (Ok(Command::Await(is_on)), _) => {
-            instance.freshness.announce_copy(is_on);
-            reply.ok();
-        }
+        (Ok(Command::Await(is_on)), _) => stored(instance.announce_copy(is_on), reply),
         (Ok(Command::Meet(addresses)), _) => {
             server.instance.neighbours.meet(addresses);
             reply.ok();

@@ -67,12 +67,11 @@ impl Gateway {
             let owners = facts.sharding.as_ref().map(|it| &it.owners);
             let owner = owners.and_then(|it| it.get(&one.terms.database));
             let report = owner.and_then(|it| self.shards.lock().get(it)?.reports.newest());
-            match report {
-                Some(report) => self.add_relayed(one, &report),
-                None => {
-                    self.add_sessions(one);
-                    one.incoming_lag_ms = self.incoming_lag_ms(catalog, &one.terms);
-                }
+            if let Some(report) = report {
+                self.add_relayed(one, &report);
+            } else {
+                self.add_sessions(one);
+                one.incoming_lag_ms = self.incoming_lag_ms(catalog, &one.terms);
             }
             let lacks = |all: &Holdings| !all.contains_key(&one.terms.database);
             let there = facts.remotes.get(&one.terms.remote);

@@ -1,7 +1,10 @@
 //! How current this instance is, shared between threads. [`tandem_link::freshness`] has the rules.
 
+use super::Instance;
+use super::identity::Filling;
 use crate::base::machine::now;
-use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
+use std::io;
+use std::sync::atomic::{AtomicU8, Ordering};
 use tandem_link::freshness::{Evidence, Return, Standing, Table, Wait};
 use tandem_lock::Mutex;
 
@@ -30,8 +33,6 @@ pub(crate) struct Freshness {
     state: Mutex<State>,
     /// A [`Service`], which every command reads.
     service: AtomicU8,
-    /// Whether an operator has announced a duplication that is not in the catalog yet.
-    is_copy_announced: AtomicBool,
 }
 
 impl Default for Freshness {
@@ -45,7 +46,6 @@ impl Default for Freshness {
         Self {
             state: Mutex::new(state),
             service: AtomicU8::new(Service::Open as u8),
-            is_copy_announced: AtomicBool::new(false),
         }
     }
 }
@@ -108,14 +108,17 @@ impl Freshness {
         state.wait = state.progress.review(evidence, &state.table, now());
         state.wait
     }
+}
 
-    pub(crate) fn is_copy_announced(&self) -> bool {
-        self.is_copy_announced.load(Ordering::Acquire)
-    }
-
-    /// Runs `TANDEM AWAIT`. It has no effect on an instance that has been current.
-    pub(crate) fn announce_copy(&self, is_on: bool) {
-        let is_on = is_on && !self.has_returned();
-        self.is_copy_announced.store(is_on, Ordering::Release);
+impl Instance {
+    /// Runs `TANDEM AWAIT`. It has no effect on a directory that has served.
+    pub(crate) fn announce_copy(&self, is_on: bool) -> io::Result<()> {
+        self.update(|meta| {
+            meta.filling = match meta.filling {
+                Filling::Over => Filling::Over,
+                Filling::Begun | Filling::Announced if is_on => Filling::Announced,
+                Filling::Begun | Filling::Announced => Filling::Begun,
+            };
+        })
     }
 }

@@ -59,6 +59,30 @@ impl From<PastOrigin> for Origin {
     }
 }
 
+/// Whether a data directory may lack data that only other sites have. It is stored, because a directory that was filled
+/// in part looks like any other.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Filling {
+    /// It has served clients, or has no operator.
+    #[default]
+    Over,
+    /// It began empty, and has not served yet.
+    Begun,
+    /// Like `Begun`, and the operator has announced a duplication.
+    Announced,
+}
+
+impl Filling {
+    #[expect(
+        clippy::trivially_copy_pass_by_ref,
+        reason = "serde passes a reference"
+    )]
+    pub(crate) fn is_over(&self) -> bool {
+        *self == Self::Over
+    }
+}
+
 /// The stored identity of an instance.
 ///
 /// The id of the instance never changes. The role and the epochs follow the rules of an [`Appointment`].
@@ -128,6 +152,9 @@ pub struct Meta {
     /// Whether a full resync has discarded data and is not complete. The instance cannot be
     /// promoted.
     pub unfinished_resync: bool,
+    /// What a new directory under an operator may still lack.
+    #[serde(default, skip_serializing_if = "Filling::is_over")]
+    pub filling: Filling,
     /// Whether `maxmemory` may bound the data. Releases without eviction ignored `maxmemory-policy`, so their data may
     /// be far larger than a forgotten line in the configuration allows.
     #[serde(default)]

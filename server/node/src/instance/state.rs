@@ -481,6 +481,7 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         members: Vec::new(),
         siblings: Vec::new(),
         expects_late_writes: false,
+        filling: super::identity::Filling::Over,
         writes_set_aside_ms: None,
         neighbours: Vec::new(),
         group_peers: Vec::new(),

@@ -3,12 +3,13 @@
 
 use crate::instance::Instance;
 use crate::instance::freshness::Service;
-use crate::instance::identity::StoredRole;
+use crate::instance::identity::{Filling, StoredRole};
 use crate::replication::upstream::Upstream;
 use crate::state::server::Server;
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_link::freshness::{CURRENT_MS, Evidence, Need, Wait};
+use tandem_link::freshness::{CURRENT_MS, Evidence, Need, Standing, Wait};
 use tandem_proto::Epoch;
 use tandem_proto::status::LinkKind;
 use tokio::task::block_in_place;
@@ -27,23 +28,27 @@ pub(crate) struct Returning {
     was_empty: bool,
     /// Whether it had no records either.
     is_new: bool,
-    /// Whether its data directory had never had a role.
-    was_blank: bool,
     /// Since when clients are kept out.
     closed_at: Option<Instant>,
 }
 
 impl Returning {
     /// Reads the data as it was recovered. Must be called before any link can change it.
-    pub(crate) fn new(server: &Arc<Server>) -> Self {
-        let store = &server.instance.store;
-        Self {
-            server: Arc::clone(server),
-            was_empty: has_no_keys(&server.instance),
-            is_new: store.opened().all(|it| it.commit().history.vv.is_empty()),
-            was_blank: server.instance.meta().epoch == Epoch::NONE,
-            closed_at: None,
+    pub(crate) fn new(server: &Arc<Server>) -> io::Result<Self> {
+        let instance = &server.instance;
+        let store = &instance.store;
+        let is_new = store.opened().all(|it| it.commit().history.vv.is_empty());
+        let meta = instance.meta();
+        let is_blank = is_new && meta.epoch == Epoch::NONE && meta.filling.is_over();
+        if is_blank && instance.is_managed() {
+            instance.update(|meta| meta.filling = Filling::Begun)?;
         }
+        Ok(Self {
+            server: Arc::clone(server),
+            was_empty: store.selectable().all(|it| it.cells.keys() == 0),
+            is_new,
+            closed_at: None,
+        })
     }
 
     /// Makes the first decision, which must precede the first client, and continues in the background.
@@ -63,6 +68,11 @@ impl Returning {
         let instance = &self.server.instance;
         let freshness = &instance.freshness;
         let wait = freshness.review(&self.evidence());
+        if freshness.standing() == Standing::Serving
+            && let Err(error) = instance.update(|meta| meta.filling = Filling::Over)
+        {
+            tracing::warn!(%error, "failed to store that this instance has served");
+        }
         // A hub has no clients. It only tells its members that it is not current.
         let wait = wait.filter(|_| !instance.config.read().hub);
         if wait.is_none() && self.closed_at.is_some() {
@@ -110,25 +120,26 @@ impl Returning {
     fn evidence(&self) -> Evidence {
         let instance = &self.server.instance;
         let freshness = &instance.freshness;
-        // Read first: an operator announces a copy before it assigns a role.
         let meta = instance.meta();
-        let is_blank_and_managed = self.is_new && self.was_blank && instance.is_managed();
+        let is_filling = !meta.filling.is_over();
         // An operator can promote an instance before it lists the members.
-        let awaits_members = is_blank_and_managed && meta.members.is_empty();
+        let awaits_members = is_filling && meta.members.is_empty();
         let catalog = instance.catalog.known();
-        if !self.was_empty || !catalog.databases().is_empty() {
-            freshness.announce_copy(false);
-        }
-        let awaits_copy = freshness.is_copy_announced() || catalog.awaits_copy();
+        let awaits_copy = if catalog.databases().is_empty() {
+            meta.filling == Filling::Announced
+        } else {
+            catalog.awaits_copy()
+        };
+        let lacks_data = is_filling || self.was_empty;
         let timeout = instance.config.read().return_timeout;
         let need = |(scope, groups)| Need { scope, groups };
         let mut evidence = Evidence {
             needs: instance.other_writers().into_iter().map(need).collect(),
             timeout_ms: timeout.map(|it| it.as_millis() as u64),
             is_introduced: meta.role != StoredRole::Waiting && !awaits_members,
-            is_rebuilt: is_blank_and_managed && meta.epoch > Epoch::FIRST && has_no_keys(instance),
+            is_rebuilt: is_filling && meta.epoch > Epoch::FIRST,
             is_primary: instance.is_writable(),
-            is_unfilled: self.was_empty && awaits_copy && !has_moved_partition(instance),
+            is_unfilled: lacks_data && awaits_copy && !has_moved_partition(instance),
             has_serving_replica: freshness.has_serving_replica(CURRENT_MS),
             ..Evidence::default()
         };
@@ -141,10 +152,6 @@ impl Returning {
         }
         evidence
     }
-}
-
-fn has_no_keys(instance: &Instance) -> bool {
-    instance.store.selectable().all(|it| it.cells.keys() == 0)
 }
 
 /// Whether the link to another master has failed without ever having worked.

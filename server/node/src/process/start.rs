@@ -325,6 +325,14 @@ fn start_links(
     Ok(ElectorTask::start(server, &links, elector))
 }
 
+/// Starts the tasks that watch the role, the route and the other sites.
+fn start_watching(server: &Arc<Server>) {
+    server.spawn(site_lag::run(Arc::clone(server)));
+    server.spawn(watch_primary(Arc::clone(server)));
+    server.spawn(role_check::run(Arc::clone(server)));
+    server.spawn(rw_route::run(Arc::clone(server)));
+}
+
 fn serve(
     runtime: Executor,
     instance: &Arc<Instance>,
@@ -360,7 +368,7 @@ fn serve(
     let acceptor = listen(&server)?;
     instance.routing.port.get_or_init(|| acceptor.rw_port());
     instance.refresh_catalog()?;
-    let returning = Returning::new(&server);
+    let returning = Returning::new(&server)?;
     boot::take_role(instance, &runtime)?;
     let elector = start_links(&server, &link_addresses)?;
     server.refresh_link_health();
@@ -368,10 +376,7 @@ fn serve(
         tracing::error!(error = error.into_line(), "failed to resume the import");
     }
     returning.start();
-    server.spawn(site_lag::run(Arc::clone(&server)));
-    server.spawn(watch_primary(Arc::clone(&server)));
-    server.spawn(role_check::run(Arc::clone(&server)));
-    server.spawn(rw_route::run(Arc::clone(&server)));
+    start_watching(&server);
     sentinel::start(&server)?;
     standby::review(&server);
     server.spawn(standby::run(Arc::clone(&server), acceptor.waker()));

@@ -1,6 +1,7 @@
 //! `TANDEM STATUS`: the state of the instance for the operator.
 
 use crate::base::machine::wall_ms;
+use crate::instance::identity::Filling;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::collections::{BTreeMap, BTreeSet};
@@ -123,9 +124,10 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
 
 fn sites(server: &Server) -> SitesStatus {
     let instance = &server.instance;
+    let filling = instance.meta().filling;
     SitesStatus {
         returning: instance.freshness.wait().map(|it| it.to_string()),
-        awaits_duplication: instance.freshness.is_copy_announced(),
+        awaits_duplication: filling == Filling::Announced,
         groups: instance.group_lags(),
         held_writes: server.site_hold.reason(),
     }

@@ -78,7 +78,7 @@ fn an_rw_port_for_the_writer_only_is_accepted_unless_the_port_is_removed() {
     let mut config = BTreeMap::from([("rw-port-writer-only".to_owned(), "yes".to_owned())]);
     assert_eq!(separate(&config).0, config);
     config.insert("rw-port".into(), "0".into());
-    assert_eq!(Vec::from_iter(separate(&config).0.keys()), ["rw-port"]);
+    assert_eq!(separate(&config).0.keys().collect::<Vec<_>>(), ["rw-port"]);
 }
 
 #[test]
