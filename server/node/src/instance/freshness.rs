@@ -1,9 +1,6 @@
 //! How current this instance is, shared between threads. [`tandem_link::freshness`] has the rules.
 
-use super::Instance;
-use super::identity::Filling;
 use crate::base::machine::now;
-use std::io;
 use std::sync::atomic::{AtomicU8, Ordering};
 use tandem_link::freshness::{Evidence, Return, Standing, Table, Wait};
 use tandem_lock::Mutex;
@@ -107,18 +104,5 @@ impl Freshness {
         let state = &mut *self.state.lock();
         state.wait = state.progress.review(evidence, &state.table, now());
         state.wait
-    }
-}
-
-impl Instance {
-    /// Runs `TANDEM AWAIT`. It has no effect on a directory that has served.
-    pub(crate) fn announce_copy(&self, is_on: bool) -> io::Result<()> {
-        self.update(|meta| {
-            meta.filling = match meta.filling {
-                Filling::Over => Filling::Over,
-                Filling::Begun | Filling::Announced if is_on => Filling::Announced,
-                Filling::Begun | Filling::Announced => Filling::Begun,
-            };
-        })
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! A lost database looks like an empty one, so the identity lists it until a full resync has refilled it.
 
+use super::identity::Filling;
 use super::state::Instance;
 use std::io;
 use tandem_merge::VersionVector;
@@ -9,6 +10,17 @@ use tandem_store::SYSTEM;
 use tandem_store::database::Repair;
 
 impl Instance {
+    /// Runs `TANDEM AWAIT`. It has no effect on a directory that has served.
+    pub(crate) fn announce_copy(&self, is_on: bool) -> io::Result<()> {
+        self.update(|meta| {
+            meta.filling = match meta.filling {
+                Filling::Over => Filling::Over,
+                Filling::Begun | Filling::Announced if is_on => Filling::Announced,
+                Filling::Begun | Filling::Announced => Filling::Begun,
+            };
+        })
+    }
+
     /// Stores which databases were missing at this start, or gives up all lost ones.
     pub(crate) fn note_lost(&self, missing: &[u32], repair: Repair) -> anyhow::Result<()> {
         // A voter's promises and a shard's map cover all databases, so those are replaced together.

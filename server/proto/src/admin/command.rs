@@ -55,7 +55,7 @@ pub enum AdminCommand {
     Instances(Vec<InstanceId>),
     /// `LATEWRITES ON|OFF`: sets whether a removed instance may still return with writes of an earlier primary.
     LateWrites(bool),
-    /// `AWAIT ON|OFF`: sets whether an instance that has neither keys nor a role yet will be filled by a duplication. If
+    /// `AWAIT ON|OFF`: sets whether an instance with a new data directory will be filled by a duplication. If
     /// so, it serves no client before that.
     Await(bool),
     /// `MEET [host port]...`: calls these addresses in the background, and remembers the instances of the data set that
