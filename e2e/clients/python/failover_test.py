@@ -274,8 +274,10 @@ class SingleMaster(Deployment):
         check_recovery()
 
         primary = self.instance_ports()[0]
-        os.kill(info(primary, "server")["process_id"], signal.SIGKILL)
-        wait_for_successor(primary)
+        killed = info(primary, "server")["process_id"]
+        os.kill(killed, signal.SIGKILL)
+        # The voters may elect the same instance, if it restarts before they have chosen another.
+        self.wait_until("a new primary", lambda: info(BASE_PORT, "server")["process_id"] != killed)
         check_recovery()
 
     def test_lock_is_acquired_after_an_uncertain_attempt(self):
