@@ -7,7 +7,7 @@ use crate::node::{Node, REQUEST_TIMEOUT};
 use crate::registry::{Change, HubNode, Member, Outcome, not_found};
 use crate::relay::plan::is_writer;
 use std::time::{Duration, Instant};
-use tandem_node::instance::caller::Caller;
+use tandem_instance::caller::Caller;
 use tandem_proto::status::{InstanceStatus, Role};
 use tandem_proto::{Address, Refusal, ServerId};
 use tokio::time::sleep;

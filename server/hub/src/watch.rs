@@ -7,8 +7,8 @@ use futures::future::join_all;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_node::base::random::random_u64;
-use tandem_node::instance::caller::Caller;
+use tandem_instance::base::random::random_u64;
+use tandem_instance::caller::Caller;
 use tandem_proto::Address;
 use tokio::time::sleep;
 

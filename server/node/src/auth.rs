@@ -1,4 +1,4 @@
-//! Users and their permissions, and the defences against connections that have not authenticated.
+//! Users and their permissions, and the delay after failed logins.
 
 pub mod account;
 pub mod denials;
@@ -7,6 +7,5 @@ pub(crate) mod hashes;
 mod history;
 pub(crate) mod login;
 mod stored;
-pub(crate) mod unauthenticated;
 pub mod users;
 pub(crate) mod version;

@@ -1,10 +1,7 @@
 //! The server process. Each folder uses only those above it:
 //!
 //! ```text
-//! base          clocks, memory limits, certificates, the inbox of an I/O thread
-//! earlier       support for earlier releases
-//! instance      identity, role, clock and data directory
-//! auth          users, failed logins, unauthenticated connections
+//! auth          users, failed logins
 //! stats         counters, slow log, latency
 //! notify        pub/sub, keyspace events, tracking, MONITOR, blocked clients
 //! replication   links to other instances
@@ -29,13 +26,10 @@
 #![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
 
 pub mod auth;
-pub mod base;
 pub mod commands;
 mod duplication;
-mod earlier;
 mod feed;
 pub mod import;
-pub mod instance;
 pub mod maintenance;
 mod moves;
 pub mod net;

@@ -17,15 +17,15 @@ pub(crate) mod leave;
 mod room;
 pub(crate) mod sharing;
 
-use crate::base::machine::{now, wall_ms};
-use crate::base::random::random_u64;
-use crate::base::tasks::Tasks;
 use crate::replication::shared::Shared;
 use crate::state::pause_guard::COMMANDS_TIMEOUT;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_config::deployment;
+use tandem_instance::base::machine::{now, wall_ms};
+use tandem_instance::base::random::random_u64;
+use tandem_instance::base::tasks::Tasks;
 use tandem_link::shards::{self, Group, Layout, Member, OnChange, Shards, discard};
 use tandem_link::{Endpoint, Now};
 use tandem_merge::{Origin, Stamp};

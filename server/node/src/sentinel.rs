@@ -17,12 +17,12 @@ mod subscriptions;
 mod survey;
 mod view;
 
-use crate::auth::unauthenticated::{Bounds, ConnectionLimiter};
-use crate::base::listener::bind_among;
 use crate::state::server::Server;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use tandem_instance::base::listener::bind_among;
+use tandem_instance::base::unauthenticated::{Bounds, ConnectionLimiter};
 use tandem_proto::Side;
 use tokio::net::TcpListener;
 

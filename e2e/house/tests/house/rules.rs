@@ -53,8 +53,21 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "tandem-instance",
+        &[
+            "tandem-client",
+            "tandem-proto",
+            "tandem-config",
+            "tandem-merge",
+            "tandem-link",
+            "tandem-lock",
+            "tandem-store",
+        ],
+    ),
+    (
         "tandem-node",
         &[
+            "tandem-instance",
             "tandem-client",
             "tandem-proto",
             "tandem-acl",
@@ -74,6 +87,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "tandem-config",
             "tandem-lock",
             "tandem-store",
+            "tandem-instance",
             "tandem-node",
         ],
     ),

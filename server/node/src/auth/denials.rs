@@ -1,8 +1,8 @@
 //! `ACL LOG`: denied commands and failed logins, newest first.
 
 use super::account::Account;
-use crate::base::machine::wall_ms;
 use std::collections::{BTreeMap, VecDeque};
+use tandem_instance::base::machine::wall_ms;
 use tandem_lock::Mutex;
 use tandem_proto::command::Named;
 use tandem_proto::reply::Reply;

@@ -1,11 +1,11 @@
 //! Failed authentications: counted, logged at a limited rate, and answered with increasing delay.
 
-use super::unauthenticated::network_of;
-use crate::base::log_limiter::LogLimiter;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tandem_instance::base::log_limiter::LogLimiter;
+use tandem_instance::base::unauthenticated::network_of;
 use tandem_lock::Mutex;
 
 /// Number of failures per address that cause no delay.

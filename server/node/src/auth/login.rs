@@ -2,10 +2,10 @@
 
 use super::account::Account;
 use super::users::Users;
-use crate::instance::Instance;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_acl::DEFAULT_USER;
+use tandem_instance::Instance;
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Protocol;
 

@@ -7,9 +7,9 @@ use super::step::Step;
 use crate::auth::account::{Account, UserSource};
 use crate::auth::hashes;
 use crate::auth::users::Users;
-use crate::base::random::{random_hex, random_u64};
 use crate::state::server::Server;
 use tandem_acl::{DEFAULT_USER, DefaultChannels, Selector, User, is_user_name};
+use tandem_instance::base::random::{random_hex, random_u64};
 use tandem_merge::Draft;
 use tandem_proto::Refusal;
 use tandem_proto::command::{

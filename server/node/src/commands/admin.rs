@@ -6,7 +6,6 @@ use super::holds;
 use super::long_read::{Attempt, LongRead};
 use super::resolve::database;
 use super::step::Step;
-use crate::base::holds::Task;
 use crate::report::info;
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
@@ -14,6 +13,7 @@ use crate::state::sharing::{Edit, SHARED_SETTINGS};
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use tandem_config::Effect;
+use tandem_instance::base::holds::Task;
 use tandem_proto::command::{CommandId, answer_command, write_help};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};
@@ -97,7 +97,10 @@ fn lolwut(args: &[&[u8]], reply: &mut Reply<'_>) {
     {
         return reply.error(NOT_INTEGER);
     }
-    let text = format!("Redis ver. {}\n", crate::base::version::REDIS_VERSION);
+    let text = format!(
+        "Redis ver. {}\n",
+        tandem_instance::base::version::REDIS_VERSION
+    );
     reply.verbatim(*b"txt", text.as_bytes());
 }
 

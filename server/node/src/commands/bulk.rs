@@ -1,7 +1,6 @@
 //! Subcommands of `TANDEM` that read or write a whole database. They run outside of the workers.
 
 use super::flow::Flow;
-use crate::instance::Instance;
 use crate::notify::unblock::serve_received;
 use crate::replication::archive::{Piece, Reading};
 use crate::replication::backup::{Served, Transfer, Transient, database};
@@ -12,6 +11,7 @@ use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_execute::dump_libraries;
+use tandem_instance::Instance;
 use tandem_link::backup::{BackupError, Content, Head, Request, Restored};
 use tandem_lock::{Mutex, order};
 use tandem_proto::admin::{ArchiveCommand, BulkCommand};

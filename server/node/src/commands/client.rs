@@ -4,7 +4,6 @@ mod filter;
 
 use super::caching;
 use crate::auth::login::check_text;
-use crate::base::inbox::Message;
 use crate::notify::tracking::Tracking;
 use crate::state::clients::Fields;
 use crate::state::pause::Paused;
@@ -13,6 +12,7 @@ use crate::state::session::{Replies, Session};
 use filter::Action;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use tandem_instance::base::inbox::Message;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};

@@ -1,13 +1,13 @@
 //! Creates a thread's interpreter and compiles new scripts.
 
-use crate::base::random::random_u64;
-use crate::base::version::REDIS_VERSION;
 use crate::state::interpreter::Interpreter;
 use crate::state::scripts::KnownScript;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tandem_instance::base::random::random_u64;
+use tandem_instance::base::version::REDIS_VERSION;
 use tandem_proto::Refusal;
 use tandem_script::Script;
 

@@ -8,14 +8,14 @@
 //! After an abort or a failure before the promotion, this instance resumes writing under a new origin. `FORCE` loses no
 //! records: the new primary fetches what it lacks from this instance.
 
-use crate::instance::caller::{ask_status, call};
-use crate::instance::identity::{Meta, Peer, Target};
 use crate::state::pause::Paused;
 use crate::state::pause_guard::PauseGuard;
 use crate::state::server::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::caller::{ask_status, call};
+use tandem_instance::identity::{Meta, Peer, Target};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, ReceiverStatus};
 use tandem_proto::{Epoch, InstanceId, Refusal};

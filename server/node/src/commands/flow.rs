@@ -1,8 +1,8 @@
 //! Control flow of a connection.
 
-use crate::instance::socket::Socket;
 use std::pin::Pin;
 use std::time::Instant;
+use tandem_instance::socket::Socket;
 
 /// A command that is blocked on keys.
 #[derive(Debug)]

@@ -8,15 +8,15 @@
 //! a second, and no write falls between the copy and the redirection.
 
 use super::flow::Flow;
-use crate::base::random::random_hex;
-use crate::instance::caller::Caller;
-use crate::instance::succession::KEY;
 use crate::state::pause::{HandOverPause, Paused};
 use crate::state::pause_guard::{COMMANDS_TIMEOUT, PauseGuard};
 use crate::state::server::Server;
 use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::base::random::random_hex;
+use tandem_instance::caller::Caller;
+use tandem_instance::succession::KEY;
 use tandem_merge::NEVER;
 use tandem_proto::admin::HandOverCommand;
 use tandem_proto::reply::{Protocol, Reply, encoded};

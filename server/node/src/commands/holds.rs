@@ -1,9 +1,9 @@
 //! `DEBUG HOLD`, `STEP` and `RELEASE`, with which tests control background tasks.
 
 use super::flow::Flow;
-use crate::base::holds::Task;
 use crate::state::server::Server;
 use std::time::{Duration, Instant};
+use tandem_instance::base::holds::Task;
 use tandem_proto::reply::Reply;
 use tandem_store::hold::HoldPoint;
 

@@ -1,10 +1,10 @@
 //! `HOTKEYS` and its subcommands.
 
-use crate::base::machine::wall_ms;
 use crate::state::server::Server;
 use crate::stats::hotkeys::{Plan, Report};
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::base::machine::wall_ms;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;

@@ -1,9 +1,9 @@
 //! `LATENCY`: slow events and latency histograms.
 
-use crate::base::machine::wall_ms;
 use crate::state::server::Server;
 use crate::stats::CommandSummary;
 use crate::stats::latency::{Sample, report};
+use tandem_instance::base::machine::wall_ms;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::reply::Reply;
 

@@ -1,7 +1,7 @@
 //! The subcommands of `MEMORY` that concern the server. `MEMORY USAGE` is a command on a key.
 
-use crate::base::memory::{resident_bytes, total_bytes};
 use crate::state::server::Server;
+use tandem_instance::base::memory::{resident_bytes, total_bytes};
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::reply::Reply;
 

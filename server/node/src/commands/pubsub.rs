@@ -2,9 +2,9 @@
 
 use super::context::Context;
 use super::step::Step;
-use crate::base::publication::Topic;
 use crate::state::server::Server;
 use crate::state::session::Session;
+use tandem_instance::base::publication::Topic;
 use tandem_proto::command::{CommandId, CommandSpec, Mode, Rules, write_help};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::SYSTEM;

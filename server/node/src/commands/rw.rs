@@ -1,10 +1,10 @@
 //! `TANDEM RW`: the commands that move the `rw-port` from one master to another.
 
 use super::flow::Flow;
-use crate::base::machine::uptime_ms;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::base::machine::uptime_ms;
 use tandem_link::routing::{DRAIN_MS, Routing};
 use tandem_proto::Refusal;
 use tandem_proto::admin::{ParseError, RwCommand};

@@ -2,10 +2,10 @@
 //! checkpoint, which shortens the next recovery.
 
 use super::flow::Flow;
-use crate::base::machine::wall_ms;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tandem_instance::base::machine::wall_ms;
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::{Reply, SYNTAX};
 use tandem_store::StoreError;

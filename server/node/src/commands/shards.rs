@@ -2,7 +2,6 @@
 
 use super::flow::{Flow, Successor};
 use super::pubsub::publish_in_group;
-use crate::base::publication::Topic;
 use crate::duplication;
 use crate::moves::{self, announce, leave, sharing};
 use crate::replication::backup::Transfer;
@@ -12,6 +11,7 @@ use crate::state::session::Session;
 use anyhow::{Result, bail, ensure};
 use std::net::IpAddr;
 use std::sync::Arc;
+use tandem_instance::base::publication::Topic;
 use tandem_link::shards::map;
 use tandem_lock::{Mutex, order};
 use tandem_proto::admin::ShardsCommand;

@@ -1,13 +1,13 @@
 //! `WAIT`, `WAITAOF` and `WAITSITES`: wait until replicas or other sites have received or synced the writes of a connection.
 
 use super::flow::Flow;
-use crate::base::writes::Write;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::sites::Site;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::base::writes::Write;
 use tandem_proto::Refusal;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;

@@ -4,15 +4,15 @@
 use super::gateway::{Gateway, Plan};
 use super::tunnel::{Line, OPEN_TIMEOUT};
 use super::{control, data, forward, tls, tunnel};
-use crate::auth::unauthenticated::{ConnectionLimiter, Permit};
-use crate::base::random::random_u64;
-use crate::base::tasks::{Tasks, boxed};
 use crate::replication::accept::UNAUTHENTICATED_LIMITS;
 use anyhow::{Context as _, Result, anyhow, bail};
 use rustls::server::Acceptor;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::base::random::random_u64;
+use tandem_instance::base::tasks::{Tasks, boxed};
+use tandem_instance::base::unauthenticated::{ConnectionLimiter, Permit};
 use tandem_link::Backoff;
 use tandem_link::duplication::{Flow, Key};
 use tandem_proto::Address;
@@ -218,7 +218,7 @@ async fn accept_all(gateway: &Arc<Gateway>, primary: Option<&Address>) -> Result
     let mut listeners = JoinSet::new();
     for bind in &config.bind {
         let all = config.bind.iter().map(|one| one.ip);
-        match crate::base::listener::bind_among((bind.ip, port).into(), all)
+        match tandem_instance::base::listener::bind_among((bind.ip, port).into(), all)
             .and_then(TcpListener::from_std)
         {
             Ok(listener) => {

@@ -5,12 +5,12 @@ use super::definitions::{Notices, Sent};
 use super::gateway::Gateway;
 use super::tunnel;
 use super::tunnel::Line;
-use crate::base::machine::uptime_ms;
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::base::machine::uptime_ms;
 use tandem_link::duplication::{Holdings, Summary};
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::task::block_in_place;
@@ -32,7 +32,7 @@ pub(super) const REPORT_BYTES_MAX: usize = 16 << 20;
 struct Report {
     summaries: Vec<Summary>,
     holdings: Holdings,
-    /// Remaining time of an [upgrade](crate::earlier::upgrade). Release 0.1.0 does not send it.
+    /// Remaining time of an [upgrade](tandem_instance::earlier::upgrade). Release 0.1.0 does not send it.
     upgrade_ms: Option<u64>,
     definitions: Notices,
     /// Why the sender ends the connection.

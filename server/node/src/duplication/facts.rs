@@ -1,10 +1,10 @@
 //! Collects facts from this instance, other shards and other clusters, and runs commands on them.
 
 use super::gateway::{Gateway, ShardReport};
-use crate::base::machine::now;
-use crate::base::random::random_u64;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tandem_instance::base::machine::now;
+use tandem_instance::base::random::random_u64;
 use tandem_link::Frontier;
 use tandem_link::duplication::{
     Command, CommandError, Comparison, Facts, Holding, Holdings, Pace, Sharding,

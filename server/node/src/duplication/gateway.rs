@@ -1,14 +1,14 @@
 //! State that the tasks of the gateway share.
 
 use super::definitions::Mailbox;
-use crate::base::live::LiveSet;
-use crate::base::machine::{now, uptime_ms};
 use crate::replication::shared::Shared;
 use crate::replication::upstream::Upstream;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
+use tandem_instance::base::live::LiveSet;
+use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_link::duplication::{
     Backlog, Catalog, Comparison, Flow, GroupReport, Holding, Holdings, Remote, SharedCatalog,
 };

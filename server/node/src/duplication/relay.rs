@@ -4,11 +4,11 @@
 
 use super::gateway::Gateway;
 use super::tunnel::{self, Line, OPEN_TIMEOUT};
-use crate::instance::caller::Caller;
 use crate::replication::wire::write_bytes;
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
+use tandem_instance::caller::Caller;
 use tandem_link::duplication::Flow;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::{Code, Refusal};

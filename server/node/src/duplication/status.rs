@@ -1,7 +1,7 @@
 //! The status of duplications, combined from the catalog and the live connections.
 
 use super::gateway::{Gateway, MOVE_MS, ShardReport};
-use crate::base::machine::{now, uptime_ms};
+use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_link::duplication::{Catalog, Facts, Holdings, Key, Remote};
 use tandem_link::freshness::Scope;
 use tandem_proto::status::LinkState;

@@ -2,12 +2,12 @@
 
 use super::gateway::{Gateway, Plan};
 use super::{compare, connect, forward, group, shards};
-use crate::base::machine::uptime_ms;
-use crate::base::tasks::{Tasks, boxed};
-use crate::instance::Instance;
 use crate::replication::Links;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::Instance;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::tasks::{Tasks, boxed};
 use tandem_link::Frontier;
 use tandem_link::duplication::{Catalog, Facts};
 use tandem_link::freshness::Scope;

@@ -7,12 +7,12 @@
 
 use super::gateway::Gateway;
 use super::traffic;
-use crate::base::machine::{uptime_ms, wall_ms};
 use crate::replication::wire::{WireError, read_frame, write_bytes, write_message};
 use anyhow::{Context as _, Result, bail, ensure};
 use std::io::ErrorKind;
 use std::time::Duration;
 use tandem_client::Stream;
+use tandem_instance::base::machine::{uptime_ms, wall_ms};
 use tandem_link::duplication::{Flow, Pace, admit};
 use tandem_link::message::{FRAME_BYTES_MAX, put_frame};
 use tandem_link::{Message, Throttle};

@@ -5,10 +5,10 @@
 //! 0                     start                    end
 //! ```
 
-use crate::base::random::random_hex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::base::random::random_hex;
 use tandem_proto::value::encode_command;
 use tandem_store::Numbering;
 

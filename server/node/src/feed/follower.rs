@@ -3,13 +3,13 @@
 use super::objects::{Copies, STEP_BYTES, copy_objects, write_objects};
 use super::outlet::Outlet;
 use super::source::{Error, Feed, Start};
-use crate::base::random::random_hex;
-use crate::instance::Instance;
 use std::cell::Cell;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_execute::{Dialect, RdbWriter};
+use tandem_instance::Instance;
+use tandem_instance::base::random::random_hex;
 use tandem_merge::Cursors;
 use tandem_store::SYSTEM;
 

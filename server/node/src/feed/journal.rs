@@ -8,11 +8,11 @@
 //! each element, so they correct any such reading. Other types need the exact state before the first command, their
 //! *base*, which is kept from the first change until the next take.
 
-use crate::instance::clock::ClockReading;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_execute::{Commands, KeyState, describe_content};
+use tandem_instance::clock::ClockReading;
 use tandem_lock::Mutex;
 use tandem_merge::{Kind, Object};
 use tandem_store::{Changes, read_copies};

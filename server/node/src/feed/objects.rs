@@ -2,10 +2,10 @@
 
 use super::snapshot::copy_bytes;
 use super::source::LIBRARIES_KEY;
-use crate::instance::Instance;
-use crate::instance::clock::ClockReading;
 use std::collections::BTreeMap;
 use tandem_execute::{KeyState, RdbWriter};
+use tandem_instance::Instance;
+use tandem_instance::clock::ClockReading;
 use tandem_merge::Object;
 use tandem_store::{Database, Numbering, SYSTEM, StoreError, read_copies};
 

@@ -1,8 +1,8 @@
 //! The bounded buffer between the thread of a follower and its connection.
 
-use crate::base::inbox::{Inbox, Message, Ticket};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::base::inbox::{Inbox, Message, Ticket};
 use tandem_lock::{Condvar, Mutex};
 
 /// Size of the buffered output at which the follower's thread blocks.

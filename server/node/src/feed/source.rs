@@ -3,14 +3,14 @@
 use super::backlog::Backlog;
 use super::journal::Journals;
 use super::snapshot::{Place, Snapshot};
-use crate::base::random::random_hex;
-use crate::instance::Instance;
-use crate::instance::clock::ClockReading;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tandem_execute::{Commands, KeyState, describe_change, describe_libraries};
+use tandem_instance::Instance;
+use tandem_instance::base::random::random_hex;
+use tandem_instance::clock::ClockReading;
 use tandem_lock::{Condvar, Mutex};
 use tandem_merge::Object;
 use tandem_store::{Changes, Numbering, Observer, SYSTEM, Store, StoreError};

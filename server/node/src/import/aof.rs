@@ -8,15 +8,15 @@ use super::manifest::Part;
 use super::writer::Writer;
 use super::{replay, snapshot};
 use crate::feed::objects::{copy_objects, write_objects};
-use crate::instance::Instance;
-use crate::instance::identity::Target;
-use crate::instance::import_state::Marker;
 use crate::state::server::Server;
 use anyhow::{Context as _, anyhow, bail};
 use std::io::{BufRead, BufReader, Seek, Write};
 use std::time::Duration;
 use tandem_execute::aof::{Commands, Logged, REPAIR};
 use tandem_execute::{Dialect, RdbFile, RdbWriter};
+use tandem_instance::Instance;
+use tandem_instance::identity::Target;
+use tandem_instance::import_state::Marker;
 use tandem_merge::stamp::ms_of;
 use tandem_store::SYSTEM;
 

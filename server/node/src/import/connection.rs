@@ -2,13 +2,13 @@
 //! cannot use [`tandem_client::Connection`], because the source sends empty lines, a raw snapshot and a stream of
 //! commands instead of one reply for each request.
 
-use crate::instance::Instance;
-use crate::instance::import_state::{Source, Verification};
-use crate::instance::socket::Socket;
 use bytes::{Buf, BytesMut};
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
 use tandem_client::tls::{Naming, Trust};
+use tandem_instance::Instance;
+use tandem_instance::import_state::{Source, Verification};
+use tandem_instance::socket::Socket;
 use tandem_proto::value::{decode, encode_command};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;

@@ -4,12 +4,6 @@ use super::connection::Blocking;
 use super::error::ImportError;
 use super::follow::Follower;
 use super::writer::Writer;
-use crate::base::log_limiter::LogLimiter;
-use crate::instance::identity::{StoredRole, Target};
-use crate::instance::import_state::{
-    Marker, Phase, Position, Progress, Source, Task, Verification,
-};
-use crate::instance::{Instance, socket};
 use crate::state::server::Server;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -17,6 +11,12 @@ use std::time::Duration;
 use tandem_client::tls::names;
 use tandem_client::{Connection, Error as ClientError};
 use tandem_config::BootRole;
+use tandem_instance::base::log_limiter::LogLimiter;
+use tandem_instance::identity::{StoredRole, Target};
+use tandem_instance::import_state::{
+    Marker, Phase, Position, Progress, Source, Task, Verification,
+};
+use tandem_instance::{Instance, socket};
 use tandem_lock::MutexGuard;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::LinkState;

@@ -3,8 +3,6 @@
 
 use super::error::ImportError;
 use super::writer::{Writer, draft, finish};
-use crate::base::publication::Topic;
-use crate::base::version::REDIS_VERSION;
 use crate::state::functions;
 use crate::state::interpreter::{Interpreter, Limit};
 use std::time::{Duration, Instant};
@@ -12,6 +10,8 @@ use tandem_execute::{
     CopyRequest, FILTER_FULL, copy_across, execute, is_data_command, read_libraries,
     remove_conditions, replay_on_stream, restore_emptied,
 };
+use tandem_instance::base::publication::Topic;
+use tandem_instance::base::version::REDIS_VERSION;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
 use tandem_proto::number::{parse_f64, parse_i64};

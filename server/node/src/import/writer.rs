@@ -4,11 +4,11 @@
 //! drafts of an import see expired keys, as a Redis replica does for its master. Clients do not see them.
 
 use super::error::ImportError;
-use crate::instance::import_state::{MARKER_KEY, Marker};
 use crate::notify::unblock::serve;
 use crate::state::server::Server;
 use std::sync::Arc;
 use tandem_execute::Env;
+use tandem_instance::import_state::{MARKER_KEY, Marker};
 use tandem_merge::{Draft, EffectWriter, NEVER, Stamp};
 use tandem_store::{Database, Locked, LockedView, SYSTEM, StoreError};
 

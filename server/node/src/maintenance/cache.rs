@@ -9,11 +9,6 @@
 //! ```
 
 use super::indexer::{Indexer, fit_samples};
-use crate::base::log_limiter::LogLimiter;
-use crate::base::machine::uptime_ms;
-use crate::base::memory;
-use crate::base::publication::{Topic, USES_CHANNEL};
-use crate::instance::freshness::Service;
 use crate::notify::keyspace_events::{Event, KeyEvent};
 use crate::state::eviction::{totals, writable};
 use crate::state::server::Server;
@@ -22,6 +17,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tandem_config::{Eviction, EvictionOrder, EvictionPolicy};
+use tandem_instance::base::log_limiter::LogLimiter;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::memory;
+use tandem_instance::base::publication::{Topic, USES_CHANNEL};
+use tandem_instance::freshness::Service;
 use tandem_link::quorum::Gate;
 use tandem_merge::Stamp;
 use tandem_proto::ServerId;

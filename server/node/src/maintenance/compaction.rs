@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tandem_store::background::lower_priority;
 
-use crate::base::holds::Task;
 use crate::state::server::Server;
+use tandem_instance::base::holds::Task;
 
 /// Pause while no database has a step to run.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use tandem_store::usage::{Coverage, Usage};
 use tandem_store::{Database, Store, StoreError};
 
-use crate::instance::Instance;
 use crate::state::eviction::totals;
+use tandem_instance::Instance;
 
 /// Largest number of keys in the samples of all databases. Half as many give a standard error of 0.8 %.
 const SAMPLED_MAX: u64 = 32_768;

@@ -5,7 +5,7 @@
 //! therefore also suitable for small or mostly full volumes, and for volumes that several instances
 //! share.
 
-use crate::instance::Instance;
+use tandem_instance::Instance;
 
 /// Fraction of the volume below which the limit never falls, unless a segment is smaller.
 const KEPT_PART: u64 = 32;

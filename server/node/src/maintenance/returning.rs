@@ -1,14 +1,14 @@
 //! Keeps clients from an instance that has just started, until it has the writes of the other sites.
 //! [`tandem_link::freshness::Return`] decides.
 
-use crate::instance::Instance;
-use crate::instance::freshness::Service;
-use crate::instance::identity::{Filling, StoredRole};
 use crate::replication::upstream::Upstream;
 use crate::state::server::Server;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::Instance;
+use tandem_instance::freshness::Service;
+use tandem_instance::identity::{Filling, StoredRole};
 use tandem_link::freshness::{CURRENT_MS, Evidence, Need, Standing, Wait};
 use tandem_proto::Epoch;
 use tandem_proto::status::LinkKind;

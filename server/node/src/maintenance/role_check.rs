@@ -5,13 +5,13 @@
 //! they can forward to the winner at once.
 
 use super::rw_route::{learn_from, voter_view};
-use crate::base::machine::uptime_ms;
-use crate::instance::Instance;
-use crate::instance::caller::ask_status;
 use crate::state::server::Server;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::caller::ask_status;
 use tandem_link::role::known_epoch;
 use tandem_link::routing::VoterView;
 use tandem_link::tenure::Finding;

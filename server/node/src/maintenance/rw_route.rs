@@ -1,14 +1,14 @@
 //! Lets the `rw-port` follow elections and changed addresses without the operator. [`tandem_link::routing`] has the
 //! rules.
 
-use crate::base::machine::uptime_ms;
-use crate::instance::Instance;
-use crate::instance::caller::ask_status;
 use crate::report::status::status;
 use crate::state::server::Server;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::caller::ask_status;
 use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::routing::{DRAIN_MS, Inheritance, Surroundings, VoterView};
 use tandem_proto::Address;

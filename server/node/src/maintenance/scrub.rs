@@ -14,8 +14,8 @@ use tandem_store::checked_json;
 use tandem_store::database::ScrubStage;
 use tandem_store::disk::RealDisk;
 
-use crate::base::machine::wall_ms;
 use crate::state::server::Server;
+use tandem_instance::base::machine::wall_ms;
 
 const FILE: &str = "scrub.json";
 /// Shortest pause before each pass.

@@ -1,6 +1,5 @@
 //! Applies `max-site-lag`: delays or refuses writes while another site is too far behind.
 
-use crate::base::machine::uptime_ms;
 use crate::state::pause::Paused;
 use crate::state::pause_guard::PauseGuard;
 use crate::state::server::Server;
@@ -9,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_config::OnAbsentSite;
+use tandem_instance::base::machine::uptime_ms;
 use tandem_link::freshness::{Admission, Limit, Unconfirmed};
 use tandem_merge::{Dot, Origin};
 use tokio::time::sleep;

@@ -1,8 +1,8 @@
 //! Makes the `rw-port` refuse clients while another cluster is the writer, if `rw-port-writer-only` is set.
 
-use crate::base::inbox::Message;
 use crate::state::server::Server;
 use std::sync::Arc;
+use tandem_instance::base::inbox::Message;
 
 /// Follows the writer and the setting until the server stops. `wake_acceptor` makes the listeners follow.
 pub(crate) async fn run(server: Arc<Server>, wake_acceptor: impl Fn()) {

@@ -8,8 +8,6 @@ mod pass;
 mod replicas;
 
 use super::upkeep::checkpoint;
-use crate::base::memory;
-use crate::instance::Instance;
 use crate::notify::keyspace_events::Notifier;
 use crate::replication::Links;
 use absence::Absence;
@@ -19,6 +17,8 @@ use replicas::ReplicaRecords;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::Instance;
+use tandem_instance::base::memory;
 use tandem_merge::Origin;
 use tandem_proto::ServerId;
 use tandem_store::Database;

@@ -3,9 +3,9 @@
 use super::pacing::{
     Pacer, REMOVAL_TIME, Sample, rate_for_eviction, rate_for_excess, rate_for_removals,
 };
-use crate::base::log_limiter::LogLimiter;
-use crate::instance::Instance;
 use std::time::{Duration, Instant};
+use tandem_instance::Instance;
+use tandem_instance::base::log_limiter::LogLimiter;
 use tandem_store::disk::Space;
 
 /// Write rate in bytes per second below which throttling is reported.

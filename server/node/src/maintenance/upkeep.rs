@@ -1,14 +1,14 @@
 //! Maintenance tasks: checkpoints, purging of logs and supervision of clocks.
 
 use super::log_space::LARGE_PART;
-use crate::base::holds::Task;
-use crate::base::machine::wall_ms;
-use crate::instance::Instance;
-use crate::instance::identity::StoredRole;
 use crate::state::upkeep::Upkeep;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tandem_instance::Instance;
+use tandem_instance::base::holds::Task;
+use tandem_instance::base::machine::wall_ms;
+use tandem_instance::identity::StoredRole;
 use tandem_link::quorum::Gate;
 use tandem_lock::Mutex;
 use tandem_merge::stamp::ms_of;

@@ -3,14 +3,14 @@
 //! Each recipient has a task, so that a dead one delays no other. An announcement also shows the sender's address, so two
 //! shards find each other as long as one of them knows the other's address.
 
-use crate::base::tasks::Tasks;
-use crate::instance::Instance;
-use crate::instance::caller::{CallError, Caller};
 use crate::replication::shared::Shared;
 use crate::state::server::Server;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::tasks::Tasks;
+use tandem_instance::caller::{CallError, Caller};
 use tandem_link::quorum::Gate;
 use tandem_link::shards::entrances::REPEAT_MS;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};

@@ -3,7 +3,6 @@
 use super::leave::new_pipe;
 use super::room;
 use super::sharing::{self, REPLY_BYTES_MAX};
-use crate::instance::caller::{CallError, Caller};
 use crate::replication::pieces::PIECE_BYTES;
 use crate::replication::shared::Shared;
 use crate::replication::single;
@@ -12,6 +11,7 @@ use crate::state::server::Server;
 use anyhow::{Context as _, Result};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use tandem_instance::caller::{CallError, Caller};
 use tandem_link::shards::{Member as _, arrive};
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{Load, Move, ShardStatus};

@@ -1,7 +1,5 @@
 //! The old shard's answers to the commands of the new one.
 
-use crate::base::machine::uptime_ms;
-use crate::base::memory;
 use crate::replication::pieces::{PIECE_BYTES, PIECE_BYTES_MAX, SentPiece};
 use crate::replication::shared::Shared;
 use crate::replication::single::{self, Tunnel};
@@ -9,6 +7,8 @@ use crate::state::server::Server;
 use anyhow::{Result, bail, ensure};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::memory;
 use tandem_link::Hello;
 use tandem_link::shards::{MoveError, leave, require};
 use tandem_link::source::Receiver;

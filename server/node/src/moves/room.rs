@@ -1,10 +1,10 @@
 //! Checks that a partition fits into its new shard.
 
-use crate::instance::caller::ask_status;
 use crate::replication::shared::Shared;
 use crate::state::eviction::totals;
 use anyhow::{Result, ensure};
 use std::time::Duration;
+use tandem_instance::caller::ask_status;
 use tandem_link::shards::Member as _;
 use tandem_proto::Address;
 use tandem_proto::shards::Load;

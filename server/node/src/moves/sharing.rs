@@ -6,7 +6,6 @@
 use super::definitions::{Definitions, KEYS, Kind};
 use super::earlier;
 use crate::auth::hashes;
-use crate::instance::caller::Caller;
 use crate::replication::shared::Shared;
 use crate::replication::single::Tunnel;
 use crate::state::server::Server;
@@ -16,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::Effect;
+use tandem_instance::caller::Caller;
 use tandem_link::shards::{Layout, leave};
 use tandem_merge::Stamp;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};

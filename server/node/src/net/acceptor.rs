@@ -2,8 +2,6 @@
 //! descriptors, it retries periodically, because the end of the condition causes no event.
 
 use super::unix::UnixSocket;
-use crate::base::inbox::{Entrance, ListenerKind};
-use crate::base::listener::{bind, reserve};
 use crate::state::accept_health::AcceptHealth;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -14,6 +12,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tandem_instance::base::inbox::{Entrance, ListenerKind};
+use tandem_instance::base::listener::{bind, reserve};
 use tandem_proto::Side;
 
 /// Delay before the next attempt after a failure.

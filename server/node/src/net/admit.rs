@@ -2,8 +2,6 @@
 
 use super::connection::Connection;
 use super::socket::{ClientSocket, TlsOffer};
-use crate::base::inbox::{Entrance, Inbox, ListenerKind};
-use crate::base::listener::keep_alive;
 use crate::state::clients::Address;
 use crate::state::server::Server;
 use crate::state::session::{Session, refuse_denied, refuse_full};
@@ -12,6 +10,8 @@ use mio::{Interest, Registry, Token};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
+use tandem_instance::base::inbox::{Entrance, Inbox, ListenerKind};
+use tandem_instance::base::listener::keep_alive;
 
 /// Address of all clients of the Unix socket, which are on this machine.
 const UNIX_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);

@@ -3,11 +3,8 @@
 
 use super::connection::{Connection, Hold};
 use super::loading::Loading;
-use crate::base::inbox::Inbox;
-use crate::base::log_limiter::LogLimiter;
 use crate::commands;
 use crate::commands::Flow;
-use crate::instance::Instance;
 use crate::state::lookup::Lookup;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
@@ -15,6 +12,9 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
+use tandem_instance::Instance;
+use tandem_instance::base::inbox::Inbox;
+use tandem_instance::base::log_limiter::LogLimiter;
 use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 use tandem_store::cells::{Cells, ReadAhead};

@@ -4,7 +4,6 @@ use super::input::Input;
 use super::socket::ClientSocket;
 use super::withheld::{NewReplies, Withheld};
 use crate::commands::{Successor, Wait};
-use crate::instance::patience::Stake;
 use crate::state::clients::Access;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
@@ -12,6 +11,7 @@ use crate::state::turn::Turn;
 use std::io::{self, Read, Write};
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use tandem_instance::patience::Stake;
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
 

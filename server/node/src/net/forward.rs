@@ -2,16 +2,16 @@
 //! Bytes are relayed as they are, so TLS and authentication end at the holder.
 
 use super::socket::has_left;
-use crate::base::inbox::{Entrance, ListenerKind, Message};
-use crate::base::listener::keep_alive;
-use crate::base::machine::uptime_ms;
-use crate::instance::Instance;
-use crate::instance::routing::Destination;
 use crate::state::server::Server;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::inbox::{Entrance, ListenerKind, Message};
+use tandem_instance::base::listener::keep_alive;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::routing::Destination;
 use tandem_link::routing::FORWARD_MS;
 use tandem_proto::Side;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

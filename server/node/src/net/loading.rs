@@ -1,7 +1,7 @@
 //! The wait of a connection for the keys of its next commands.
 
-use crate::base::inbox::{Inbox, Message, Ticket};
 use std::sync::Arc;
+use tandem_instance::base::inbox::{Inbox, Message, Ticket};
 
 /// Shared by the lookups of those keys. If another thread ends the last one, dropping this wakes the connection.
 #[derive(Debug)]

@@ -1,9 +1,6 @@
 //! The socket of a client, with or without TLS. Both behave alike: a short read means that there is
 //! no more input, and written bytes are sent by the next flush at the latest.
 
-use crate::base::plaintext::{OPENING_BYTES, PlaintextClient, PlaintextClients, is_handshake};
-use crate::base::tls_session::TlsIo;
-use crate::instance::socket::Socket;
 use mio::net::TcpStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ServerConfig, ServerConnection};
@@ -11,6 +8,11 @@ use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::base::plaintext::{
+    OPENING_BYTES, PlaintextClient, PlaintextClients, is_handshake,
+};
+use tandem_instance::base::tls_session::TlsIo;
+use tandem_instance::socket::Socket;
 use tokio_rustls::TlsAcceptor;
 
 /// Longest wait for a client to close its end.

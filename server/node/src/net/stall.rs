@@ -2,11 +2,11 @@
 //! requests may have waited meanwhile. [`tandem_link::tenure`] has the rules.
 
 use super::connection::Connection;
-use crate::base::inbox::Inbox;
-use crate::base::machine::uptime_ms;
-use crate::instance::tenure::SharedTenure;
 use crate::state::turn::Turn;
 use std::time::Duration;
+use tandem_instance::base::inbox::Inbox;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::tenure::SharedTenure;
 use tandem_link::tenure::Doubt;
 
 /// Stall detection for one thread. It is per thread because a disk can stall one thread while the others answer probes.

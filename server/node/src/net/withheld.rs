@@ -5,14 +5,14 @@
 //!                               ▲ parts[0]            ▲ parts[1]            ▲ judged
 //! ```
 
-use crate::base::inbox::Inbox;
-use crate::base::machine::uptime_ms;
-use crate::instance::identity::StoredRole;
-use crate::instance::patience::{Patience, Stake};
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use std::collections::VecDeque;
 use std::sync::Arc;
+use tandem_instance::base::inbox::Inbox;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::identity::StoredRole;
+use tandem_instance::patience::{Patience, Stake};
 use tandem_link::quorum::{Barrier, Gate, Passage};
 
 /// Number of parts of one output, above which the last one grows. Each part holds a barrier in memory.

@@ -11,8 +11,6 @@ use super::connection::{CLOSED_TIMEOUT, Connection, Hold, park};
 use super::input::Input;
 use super::stall::StallWatch;
 use super::withheld::{Barriers, UNSAVED};
-use crate::base::inbox::{INBOX, Inbox, Ticket};
-use crate::base::writes::{Write, WriteStatus};
 use crate::commands;
 use crate::commands::{Successor, Wait};
 use crate::replication::direct::DirectLinks;
@@ -27,6 +25,8 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use tandem_instance::base::inbox::{INBOX, Inbox, Ticket};
+use tandem_instance::base::writes::{Write, WriteStatus};
 use tandem_proto::resp::Limits;
 
 /// Interval at which idle times and limits are checked.

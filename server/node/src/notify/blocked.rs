@@ -5,13 +5,13 @@
 
 use crate::auth::account::Account;
 use crate::auth::users::Users;
-use crate::base::inbox::{Inbox, Message, Ticket};
-use crate::base::writes::Write;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_execute::with_time_limit;
+use tandem_instance::base::inbox::{Inbox, Message, Ticket};
+use tandem_instance::base::writes::Write;
 use tandem_lock::Mutex;
 use tandem_proto::command::{CommandSpec, Named};
 use tandem_proto::reply::{Protocol, Reply};

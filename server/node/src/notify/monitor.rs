@@ -1,11 +1,11 @@
 //! `MONITOR`: streams executed commands to clients.
 
-use crate::base::inbox::{Inbox, Message, Ticket};
 use crate::stats::command_log::redacted;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
+use tandem_instance::base::inbox::{Inbox, Message, Ticket};
 use tandem_lock::Mutex;
 use tandem_proto::command::{CommandSpec, Flags};
 

@@ -6,12 +6,12 @@
 //! The table is locked while a message is distributed, so that all subscribers receive messages in
 //! the same order.
 
-use crate::base::inbox::{Inbox, Message, Ticket};
-use crate::base::log_limiter::LogLimiter;
-use crate::base::publication::{Publication, Subscriptions, Topic};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use tandem_instance::base::inbox::{Inbox, Message, Ticket};
+use tandem_instance::base::log_limiter::LogLimiter;
+use tandem_instance::base::publication::{Publication, Subscriptions, Topic};
 use tandem_lock::Mutex;
 use tandem_proto::glob;
 
@@ -180,7 +180,8 @@ mod tests {
 
     #[test]
     fn undelivered_messages_are_bounded() {
-        let (_poll, inbox) = crate::base::inbox::poll_with_inbox(0).expect("an event loop");
+        let (_poll, inbox) =
+            tandem_instance::base::inbox::poll_with_inbox(0).expect("an event loop");
         let (pubsub, mut subscriptions) = (PubSub::default(), Subscriptions::default());
         let ticket = Ticket {
             index: 0,

@@ -6,14 +6,14 @@
 //! A shard never forwards what it has received. A publisher never waits: a full queue drops its message. In quorum mode,
 //! a message leaves only when a majority has the writes before it.
 
-use crate::base::log_limiter::LogLimiter;
-use crate::base::machine::uptime_ms;
-use crate::base::tasks::boxed;
-use crate::instance::Instance;
-use crate::instance::caller::{CallError, Caller};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::log_limiter::LogLimiter;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::tasks::boxed;
+use tandem_instance::caller::{CallError, Caller};
 use tandem_link::quorum::{Barrier, Passage};
 use tandem_lock::Mutex;
 use tandem_proto::Address;

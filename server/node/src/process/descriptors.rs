@@ -1,7 +1,7 @@
 //! Limits of file descriptors for this process and for its clients.
 
-use crate::base::threads::PLANNED_THREADS;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tandem_instance::base::threads::PLANNED_THREADS;
 
 /// Descriptors for links, probes, event loops and temporary files.
 const RESERVED: u64 = 96;

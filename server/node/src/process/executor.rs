@@ -3,11 +3,11 @@
 //! Tokio stops its timers when the last worker ends. A task in `block_in_place` is not on a worker, and would
 //! panic at its next timer. One worker therefore stays until all other threads have ended.
 
-use crate::base::tasks::boxed;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
+use tandem_instance::base::tasks::boxed;
 use tokio::runtime::{Builder, Runtime};
 
 const POLL_PERIOD: Duration = Duration::from_millis(1);

@@ -1,10 +1,10 @@
 //! Changes the charter of the group, and tells those who wait for it.
 
 use super::request::{Request, ask_all};
-use crate::base::machine::uptime_ms;
-use crate::instance::{Instance, RoleError};
 use crate::replication::Links;
 use std::sync::Arc;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::{Instance, RoleError};
 use tandem_link::quorum::QuorumError;
 use tandem_proto::Epoch;
 use tokio::task::block_in_place;

@@ -1,7 +1,7 @@
 //! Measures for how long the disk and the I/O threads have made no progress.
 
-use crate::instance::Instance;
 use std::sync::atomic::Ordering;
+use tandem_instance::Instance;
 use tandem_link::election::{TICK_MS, Vitals};
 
 /// Time without a pulse of any I/O thread from which their CPU time is read. While that grows they run a long command,

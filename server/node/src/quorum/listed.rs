@@ -7,11 +7,11 @@
 
 use super::promotion::{COLLECT_TIMEOUT, PromotionError, promote};
 use super::request::ASK_TIMEOUT;
-use crate::instance::caller::{ask_status, call};
-use crate::instance::identity::Target;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::sync::Arc;
+use tandem_instance::caller::{ask_status, call};
+use tandem_instance::identity::Target;
 use tandem_link::quorum::{Defeat, Nomination, QuorumError};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::quorum::{Authority, Seats, Term, Voters, are_same_seats, majority_of};

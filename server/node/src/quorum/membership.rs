@@ -4,14 +4,14 @@
 use super::charter::steer;
 use super::listed::Roll;
 use super::request::{Request, ask_all};
-use crate::base::log_limiter::LogLimiter;
-use crate::base::machine::uptime_ms;
-use crate::instance::Instance;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::log_limiter::LogLimiter;
+use tandem_instance::base::machine::uptime_ms;
 use tandem_link::quorum::QuorumError;
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{

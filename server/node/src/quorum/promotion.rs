@@ -2,17 +2,17 @@
 
 use super::request::{Request, SealReply};
 use super::step_down::{Leaving, step_down};
-use crate::base::machine::uptime_ms;
-use crate::base::random::random_u64;
-use crate::base::tasks::boxed;
-use crate::instance::Instance;
-use crate::instance::caller::Caller;
-use crate::instance::identity::Target;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::random::random_u64;
+use tandem_instance::base::tasks::boxed;
+use tandem_instance::caller::Caller;
+use tandem_instance::identity::Target;
 use tandem_link::quorum::{Action, Answer, BALLOT_TIMEOUT_MS, Event, Nomination};
 use tandem_proto::admin::{AdminCommand, QuorumCommand};
 use tandem_proto::status::quorum::{Ballot, Term};

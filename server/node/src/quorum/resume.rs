@@ -3,12 +3,12 @@
 
 use super::listed::{Initiative, Roll};
 use super::promotion::{COLLECT_TIMEOUT, PromotionError, Voter, promote};
-use crate::base::log_limiter::LogLimiter;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_config::BootRole;
+use tandem_instance::base::log_limiter::LogLimiter;
 use tandem_link::quorum::Nomination;
 use tandem_link::role::{Resumption, RoleError};
 use tandem_proto::status::quorum::{Authority, Term};

@@ -1,12 +1,12 @@
 //! Carries out the actions of a [`StepDown`].
 
-use crate::base::inbox::Message;
-use crate::base::machine::uptime_ms;
 use crate::state::pause::Paused;
 use crate::state::pause_guard::PauseGuard;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::base::inbox::Message;
+use tandem_instance::base::machine::uptime_ms;
 use tandem_link::quorum::{Departure, STEP_DOWN_MS, StepDown};
 use tokio::task::block_in_place;
 use tokio::time::timeout;

@@ -3,10 +3,10 @@
 //! The last report of each archive is a field in the system database. So every instance that may become the primary
 //! keeps the same log, also after a restart.
 
-use crate::instance::Instance;
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use std::collections::BTreeSet;
+use tandem_instance::Instance;
 use tandem_link::Frontier;
 use tandem_link::backup::{BackupError, Batch, Position, Progress, SavedUsers, Tail};
 use tandem_lock::{Mutex, order};

@@ -1,9 +1,9 @@
 //! The place and the results of the audit of each receiver, and the file that keeps them over a restart.
 
-use crate::base::machine::wall_ms;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use tandem_instance::base::machine::wall_ms;
 use tandem_link::endpoint::Permits;
 use tandem_lock::Mutex;
 use tandem_proto::InstanceId;

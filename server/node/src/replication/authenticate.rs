@@ -3,11 +3,11 @@
 
 use super::shared::{Settings, Shared};
 use super::wire::{Begun, WireError, begin_frame, read_frame, within, write_message};
-use crate::auth::unauthenticated::Permit;
-use crate::earlier;
-use crate::instance::socket::Socket;
 use std::net::SocketAddr;
 use std::time::Duration;
+use tandem_instance::base::unauthenticated::Permit;
+use tandem_instance::earlier;
+use tandem_instance::socket::Socket;
 use tandem_link::message::{
     Call, FORMAT, FRAME_BYTES_MAX, OPENING_BYTES_MAX, Opening, RangeRequest, agreed_format,
 };

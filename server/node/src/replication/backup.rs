@@ -2,10 +2,10 @@
 
 use super::archive::Reading;
 use super::single::Tunnel;
-use crate::instance::Instance;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use std::sync::Arc;
+use tandem_instance::Instance;
 use tandem_link::backup::{Digest, Digesting, Export, Mark, Restore, Restored};
 use tandem_proto::shards::NOT_SERVED;
 use tandem_store::{Database, Lsn, Place};

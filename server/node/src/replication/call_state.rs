@@ -1,11 +1,11 @@
 //! The connections that are kept between calls, and the queue of incoming requests.
 
-use crate::instance::identity::Target;
-use crate::instance::socket::Socket;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
+use tandem_instance::identity::Target;
+use tandem_instance::socket::Socket;
 use tandem_link::endpoint::Permits;
 use tandem_lock::Mutex;
 use tandem_proto::InstanceId;

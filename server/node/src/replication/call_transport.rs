@@ -4,12 +4,12 @@ use super::authenticate::{HandshakeError, introduce};
 use super::call_state::IDLE_TIMEOUT;
 use super::shared::Shared;
 use super::wire::{WireError, read_frame, within, write_bytes};
-use crate::instance::identity::Target;
-use crate::instance::socket::{self, Socket};
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tandem_config::LINK_PORT_OFFSET;
+use tandem_instance::identity::Target;
+use tandem_instance::socket::{self, Socket};
 use tandem_link::Version;
 use tandem_link::message::{CALL_BYTES_MAX, Call};
 

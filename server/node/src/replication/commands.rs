@@ -3,9 +3,9 @@
 use super::dialer;
 use super::links::Links;
 use super::upstream::Request;
-use crate::instance::RoleError;
-use crate::instance::identity::{StoredRole, Target};
 use std::sync::atomic::Ordering;
+use tandem_instance::RoleError;
+use tandem_instance::identity::{StoredRole, Target};
 use tandem_link::FullMode;
 use tandem_proto::status::LinkState;
 use tandem_proto::{Epoch, Refusal, ServerId};

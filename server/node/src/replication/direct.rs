@@ -4,7 +4,6 @@
 use super::shared::Shared;
 use super::voter_io::{User, receive_lent, send_lent};
 use super::voter_links::{Loan, VoterLink};
-use crate::base::machine::uptime_ms;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use smallvec::SmallVec;
 use std::io;
@@ -12,6 +11,7 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use tandem_instance::base::machine::uptime_ms;
 
 /// One thread's view of the links to the voters.
 #[derive(Default)]

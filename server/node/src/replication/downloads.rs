@@ -1,12 +1,12 @@
 //! Backups that outlive their connection. Each keeps its latest pieces, because those may not have arrived.
 
 use super::backup::{Transfer, Transient, database};
-use crate::instance::Instance;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::Instance;
 use tandem_link::backup::{Content, WINDOW_PIECES};
 use tandem_lock::{Mutex, order};
 use tandem_store::resync::Source;

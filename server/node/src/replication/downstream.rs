@@ -3,8 +3,8 @@
 use super::outbox::Outbox;
 use super::reports::Reports;
 use super::wire::WireError;
-use crate::instance::Instance;
 use std::sync::Arc;
+use tandem_instance::Instance;
 use tandem_link::freshness::Scope;
 use tandem_link::source::Receiver;
 use tandem_link::{Hello, Version};

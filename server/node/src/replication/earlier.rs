@@ -1,12 +1,12 @@
-//! Looks for signs of release 0.1.0 that no link brings, and stores whether an [upgrade](crate::earlier::upgrade) is over.
+//! Looks for signs of release 0.1.0 that no link brings, and stores whether an [upgrade](tandem_instance::earlier::upgrade) is over.
 
 use super::authenticate::introduce;
 use super::receive::connect;
 use super::shared::{PING_PERIOD, Shared};
-use crate::base::machine::{now, uptime_ms};
-use crate::instance::identity::Target;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::base::machine::{now, uptime_ms};
+use tandem_instance::identity::Target;
 use tandem_link::Version;
 use tokio::task::{JoinSet, block_in_place};
 use tokio::time::sleep;

@@ -3,12 +3,12 @@
 use super::receive;
 use super::shared::Shared;
 use super::upstream::{LinkSpec, Upstream};
-use crate::base::random::random_u64;
-use crate::base::tasks::boxed;
-use crate::instance::identity::Target;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tandem_instance::base::random::random_u64;
+use tandem_instance::base::tasks::boxed;
+use tandem_instance::identity::Target;
 use tandem_link::Backoff;
 use tandem_proto::InstanceId;
 use tandem_proto::status::{LinkKind, LinkState};

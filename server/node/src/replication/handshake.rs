@@ -2,10 +2,10 @@
 
 use super::shared::{Settings, Shared};
 use super::upstream::LinkSpec;
-use crate::earlier;
-use crate::instance::Instance;
-use crate::instance::identity::{Meta, Sibling, StoredRole};
 use std::io;
+use tandem_instance::Instance;
+use tandem_instance::earlier;
+use tandem_instance::identity::{Meta, Sibling, StoredRole};
 use tandem_link::handshake::Local;
 use tandem_link::receiver::{has_objects_to_compare, held_databases};
 use tandem_link::source::answer_databases;

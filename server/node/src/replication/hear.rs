@@ -4,7 +4,7 @@ use super::downstream::Downstream;
 use super::overruled;
 use super::shared::{Settings, Shared};
 use super::wire::{WireError, read_frame};
-use crate::base::machine::now;
+use tandem_instance::base::machine::now;
 use tandem_link::freshness::Standing;
 use tandem_link::message::{CONFLICTS_WANTED, FRESHNESS_WANTED, STANDING};
 use tandem_link::source::MessageOutcome;

@@ -2,10 +2,10 @@
 //! Settled heartbeats close the group's earlier origins (merge model, rules 10 and 11).
 
 use super::links::Links;
-use crate::instance::Instance;
-use crate::instance::identity::Meta;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tandem_instance::Instance;
+use tandem_instance::identity::Meta;
 use tandem_link::reservations::Removed;
 use tandem_merge::origin::Heir;
 use tandem_merge::{Origin, OriginIndex, Stamp};
@@ -187,9 +187,9 @@ fn closable(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::machine::Machine;
     use std::sync::Arc;
     use tandem_config::Config;
+    use tandem_instance::base::machine::Machine;
     use tandem_proto::Epoch;
     use tandem_store::tree::Engine;
     use tandem_store::{Options, Store};

@@ -1,12 +1,12 @@
 //! An accepted connection that carries frames and never blocks. It belongs to no runtime, so any thread can use it.
 
 use super::wire::WireError;
-use crate::base::tls_session::TlsIo;
-use crate::instance::socket::Socket;
 use rustls::ServerConnection;
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
 use std::sync::Arc;
+use tandem_instance::base::tls_session::TlsIo;
+use tandem_instance::socket::Socket;
 use tandem_link::message::{FRAME_HEAD, check_frame, frame_length};
 use tokio_rustls::TlsStream;
 

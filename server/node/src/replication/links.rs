@@ -5,20 +5,20 @@ use super::handover::{self, Collected};
 use super::shared::Shared;
 use super::upstream::Upstream;
 use super::{accept, dialer, earlier, publish, repair, search, wire};
-use crate::base::live::LiveSet;
-use crate::base::machine::{now, uptime_ms};
-use crate::base::publication::Topic;
-use crate::base::random::random_u64;
-use crate::base::tasks::boxed;
-use crate::base::writes::Write;
-use crate::instance::Instance;
-use crate::instance::identity::{StoredRole, Target};
 use crate::notify::Frontend;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::live::LiveSet;
+use tandem_instance::base::machine::{now, uptime_ms};
+use tandem_instance::base::publication::Topic;
+use tandem_instance::base::random::random_u64;
+use tandem_instance::base::tasks::boxed;
+use tandem_instance::base::writes::Write;
+use tandem_instance::identity::{StoredRole, Target};
 use tandem_link::source::Receiver;
 use tandem_link::{Endpoint, Version};
 use tandem_merge::VersionVector;
@@ -72,7 +72,9 @@ impl Links {
         let mut tasks = Vec::new();
         for (address, is_optional) in addresses {
             let all = addresses.iter().map(|(one, _)| one.ip());
-            match crate::base::listener::bind_among(*address, all).and_then(TcpListener::from_std) {
+            match tandem_instance::base::listener::bind_among(*address, all)
+                .and_then(TcpListener::from_std)
+            {
                 Ok(listener) => {
                     let task = accept::listen(Arc::clone(&shared), listener);
                     tasks.push(shared.runtime.spawn(boxed(task)).abort_handle());

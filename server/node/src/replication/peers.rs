@@ -3,9 +3,9 @@
 use super::commands::CommandError;
 use super::dialer;
 use super::links::Links;
-use crate::instance::identity::Peer;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
+use tandem_instance::identity::Peer;
 use tandem_link::reservations::Removed;
 use tandem_link::{Frontier, FullMode};
 use tandem_merge::{Origins, VersionVector};

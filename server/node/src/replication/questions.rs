@@ -3,11 +3,11 @@
 use super::reports::encode_standing;
 use super::shared::Shared;
 use super::upstream::{Answers, Upstream};
-use crate::base::machine::{now, uptime_ms};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_link::Message;
 use tandem_link::freshness::{QUESTION_PERIOD_MS, Report, Standing};
 use tandem_link::message::FRESHNESS_WANTED;

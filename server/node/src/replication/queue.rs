@@ -9,7 +9,7 @@ use tandem_store::Lsn;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{Receiver, UnboundedSender};
 
-/// Capacity of the queue in frames. [`queue_bytes`](crate::base::memory::queue_bytes) is its capacity in bytes.
+/// Capacity of the queue in frames. [`queue_bytes`](tandem_instance::base::memory::queue_bytes) is its capacity in bytes.
 pub(super) const QUEUE_FRAMES: usize = 256;
 /// Largest size of joined records, which is that of a source's batch.
 const JOINED_BYTES_MAX: usize = 256 << 10;

@@ -10,10 +10,10 @@
 //! The damaged data serves until the switch, so an attempt that fails loses nothing.
 
 use super::repair_state::RepairState;
-use crate::base::machine::uptime_ms;
-use crate::instance::Instance;
-use crate::instance::identity::Target;
 use std::time::{Duration, Instant};
+use tandem_instance::Instance;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::identity::Target;
 use tandem_link::paused::PausedResyncs;
 use tandem_link::receiver::request_refills;
 use tandem_link::{Hello, Verdict, Welcome};

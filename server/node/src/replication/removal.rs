@@ -2,10 +2,10 @@
 //! first, unless `FORCE` discards them. Afterwards the group is refused.
 
 use super::links::Links;
-use crate::instance::Instance;
-use crate::instance::caller::{ask_status, call};
-use crate::instance::identity::Peer;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::caller::{ask_status, call};
+use tandem_instance::identity::Peer;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus};

@@ -18,10 +18,10 @@ use super::authenticate::introduce;
 use super::receive::{Failure, connect};
 use super::shared::Shared;
 use super::wire::{WireError, read_frame, write_bytes};
-use crate::base::machine::uptime_ms;
-use crate::earlier;
-use crate::instance::identity::Target;
-use crate::instance::socket::Socket;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::earlier;
+use tandem_instance::identity::Target;
+use tandem_instance::socket::Socket;
 
 /// Interval at which damage is looked for. It doubles while the repair fails.
 const PAUSE_MIN: Duration = Duration::from_millis(250);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tandem_lock::{Mutex, order};
 
-use crate::instance::identity::Target;
+use tandem_instance::identity::Target;
 
 /// Number of replicas whose addresses are remembered.
 const REPLICAS_MAX: usize = 16;

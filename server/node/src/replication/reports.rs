@@ -1,9 +1,9 @@
 //! The source's side of the question how current it is. [`tandem_link::freshness`] describes the exchange.
 
-use crate::base::machine::now;
-use crate::instance::Instance;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_instance::Instance;
+use tandem_instance::base::machine::now;
 use tandem_link::freshness::{Report, Scope, Sending, Standing};
 use tandem_link::message::STANDING;
 use tandem_link::{Hello, Message, SourceSession};

@@ -1,12 +1,12 @@
 //! The file with the reservations, and their regular update.
 
-use crate::base::machine::now;
-use crate::instance::Instance;
-use crate::instance::identity::StoredRole;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 use tandem_config::Config;
+use tandem_instance::Instance;
+use tandem_instance::base::machine::now;
+use tandem_instance::identity::StoredRole;
 use tandem_link::reservation_table::{Membership, ReservationTable};
 use tandem_link::reservations::{Bounds, End, PRESENCE_MS};
 use tandem_link::source::Receiver;

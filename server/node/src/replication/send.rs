@@ -3,8 +3,8 @@
 use super::downstream::Downstream;
 use super::shared::{PING_PERIOD, Settings, Shared};
 use super::wire::{WireError, write_bytes};
-use crate::base::machine::{now, uptime_ms};
-use crate::earlier::links::check_packing;
+use tandem_instance::base::machine::{now, uptime_ms};
+use tandem_instance::earlier::links::check_packing;
 use tandem_link::source::FeedError;
 use tandem_link::{Refusal, SourceSession};
 use tokio::io::AsyncWrite;

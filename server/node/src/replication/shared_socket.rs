@@ -3,14 +3,14 @@
 //! The runtime wakes up for every packet on a socket that it watches, even if no task reads it. A lent socket is
 //! therefore not registered with it, unless a write has to wait.
 
-use crate::base::tls_session::{read_some, send_records, would_block};
-use crate::instance::socket::Socket;
 use rustls::Connection;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use tandem_instance::base::tls_session::{read_some, send_records, would_block};
+use tandem_instance::socket::Socket;
 use tandem_lock::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio_rustls::TlsStream;

@@ -1,7 +1,7 @@
 //! Refuses the links that would show data under the wrong number after `SWAPDB`.
 
 use super::shared::Shared;
-use crate::earlier::links::check_swaps;
+use tandem_instance::earlier::links::check_swaps;
 use tandem_link::{Refusal, RefuseCode};
 use tandem_merge::{Dot, Origins, VersionVector};
 use tandem_store::Store;

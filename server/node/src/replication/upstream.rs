@@ -1,11 +1,11 @@
 //! A link that this instance dials, with its status.
 
 use super::refill::Refill;
-use crate::base::machine::uptime_ms;
-use crate::instance::identity::Target;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::identity::Target;
 use tandem_link::freshness::{CURRENT_MS, Scope, Source, Standing};
 use tandem_link::receiver::Reason;
 use tandem_link::{FullMode, Welcome};

@@ -52,7 +52,10 @@ impl HttpServer {
         let mut listeners = Vec::new();
         for bind in binds {
             let address = SocketAddr::new(bind.ip, config.metrics_port);
-            match crate::base::listener::bind_among(address, binds.iter().map(|one| one.ip)) {
+            match tandem_instance::base::listener::bind_among(
+                address,
+                binds.iter().map(|one| one.ip),
+            ) {
                 Ok(listener) => listeners.push(listener),
                 Err(_) if bind.is_optional => {}
                 Err(error) => {

@@ -12,14 +12,14 @@ mod text;
 
 pub use replication::offset;
 
-use crate::base::machine::wall_ms;
-use crate::base::memory;
-use crate::base::publication::Topic;
-use crate::base::version::{MODULE_VERSION, REDIS_VERSION};
 use crate::state::interpreter;
 use crate::state::server::Server;
 use crate::stats::{LOG_LINES_DROPPED, Rate};
 use std::sync::atomic::{AtomicU64, Ordering};
+use tandem_instance::base::machine::wall_ms;
+use tandem_instance::base::memory;
+use tandem_instance::base::publication::Topic;
+use tandem_instance::base::version::{MODULE_VERSION, REDIS_VERSION};
 use tandem_proto::command::MODULES;
 use text::{field, line};
 

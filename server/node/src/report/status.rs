@@ -1,11 +1,11 @@
 //! `TANDEM STATUS`: the state of the instance for the operator.
 
-use crate::base::machine::wall_ms;
-use crate::instance::identity::Filling;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
+use tandem_instance::base::machine::wall_ms;
+use tandem_instance::identity::Filling;
 use tandem_link::neighbours::Neighbour;
 use tandem_link::quorum::Gate;
 use tandem_merge::{History, OriginIndex};

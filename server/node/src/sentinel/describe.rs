@@ -1,9 +1,9 @@
 //! Describes a view in the formats of Redis Sentinel. Fields about a Sentinel's own pings and elections are left out.
 
 use super::view::{Member, Replica, Sentinel, View};
-use crate::base::machine::uptime_ms;
-use crate::base::version::REDIS_VERSION;
 use std::net::IpAddr;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::version::REDIS_VERSION;
 use tandem_proto::status::quorum::majority_of;
 use tandem_proto::{Address, Reply};
 

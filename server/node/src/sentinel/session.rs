@@ -6,12 +6,12 @@ use super::subscriptions::{Kind, Subscriptions};
 use super::view::View;
 use crate::auth::account::Account;
 use crate::auth::login::{Hello, NO_PASSWORD, WRONG_PASSWORD, authenticate, check_text};
-use crate::base::version::REDIS_VERSION;
 use crate::state::server::Server;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_acl::DEFAULT_USER;
+use tandem_instance::base::version::REDIS_VERSION;
 use tandem_proto::command::refuse_unknown;
 use tandem_proto::{Address, Protocol, Reply, Side};
 

@@ -5,17 +5,17 @@
 
 use super::members::Members;
 use super::view::{self, Answer, Member, View};
-use crate::base::log_limiter::LogLimiter;
-use crate::base::machine::uptime_ms;
-use crate::base::tasks::boxed;
-use crate::instance::Instance;
-use crate::instance::caller::Caller;
-use crate::instance::identity::Meta;
 use crate::report::status::status;
 use crate::state::server::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::log_limiter::LogLimiter;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::tasks::boxed;
+use tandem_instance::caller::Caller;
+use tandem_instance::identity::Meta;
 use tandem_link::quorum::{BEACON_PERIOD_MS, LEASE_MS};
 use tandem_proto::status::{InstanceStatus, LinkKind};
 use tandem_proto::{Address, InstanceId, Side};

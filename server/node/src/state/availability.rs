@@ -1,8 +1,8 @@
 //! Whether the server accepts writes and serves reads, and the errors if it does not.
 
 use super::server::Server;
-use crate::instance::identity::StoredRole;
 use std::sync::atomic::Ordering;
+use tandem_instance::identity::StoredRole;
 use tandem_proto::status::{LinkState, LinkStatus};
 use tandem_proto::{Code, Refusal};
 

@@ -4,7 +4,6 @@
 //! full server, or it would replace a healthy one. A reserved place serves no data commands, so other clients gain
 //! nothing from it, and its idle occupant is disconnected when the place is needed.
 
-use crate::base::inbox::{Inbox, Message, Ticket};
 use crate::notify::tracking::{Mailbox, Mode, Tracking};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -13,6 +12,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tandem_acl::DEFAULT_USER;
+use tandem_instance::base::inbox::{Inbox, Message, Ticket};
 use tandem_lock::Mutex;
 use tandem_proto::command::Named;
 

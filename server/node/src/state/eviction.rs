@@ -7,7 +7,7 @@ use tandem_proto::{Code, Refusal};
 use tandem_store::Database;
 use tandem_store::usage::Totals;
 
-use crate::instance::Instance;
+use tandem_instance::Instance;
 
 /// Error of a command that would add data to a full cache. Clients match its wording.
 static OUT_OF_MEMORY: Refusal = Refusal::fixed(

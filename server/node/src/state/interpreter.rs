@@ -1,11 +1,11 @@
 //! A Lua interpreter, and the time limit of its scripts.
 
-use crate::base::machine::uptime_ms;
-use crate::base::memory;
-use crate::instance::Instance;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Instant;
+use tandem_instance::Instance;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::memory;
 use tandem_lock::Mutex;
 use tandem_script::Machine;
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tandem_lock::{Mutex, order};
 use tandem_proto::shards::Load;
 
-use crate::instance::Instance;
+use tandem_instance::Instance;
 
 /// Commands are sampled at one in this many, because all threads share the counters.
 const SAMPLING: u8 = 16;

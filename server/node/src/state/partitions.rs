@@ -2,10 +2,10 @@
 
 use super::server::Server;
 use super::sharing::Edit;
-use crate::base::inbox::Message;
-use crate::instance::Instance;
 use crate::notify::tracking::Tracker;
 use std::sync::{Arc, Weak};
+use tandem_instance::Instance;
+use tandem_instance::base::inbox::Message;
 use tandem_store::Listener;
 
 impl Server {

@@ -1,9 +1,9 @@
 //! The other sites to which this primary's writes go directly, and which writes they have confirmed.
 
 use super::server::Server;
-use crate::base::machine::now;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tandem_instance::base::machine::now;
 use tandem_link::Frontier;
 use tandem_link::source::Receiver;
 use tandem_merge::Dot;

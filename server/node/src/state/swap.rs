@@ -3,11 +3,11 @@
 use super::pause::Paused;
 use super::pause_guard::{COMMANDS_TIMEOUT, PauseGuard};
 use super::server::Server;
-use crate::base::inbox::Message;
-use crate::base::machine::uptime_ms;
-use crate::base::writes::Write;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::base::inbox::Message;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::writes::Write;
 use tandem_store::{Listener as _, StoreError};
 
 /// Longest wait for replicas before a swap.

@@ -2,13 +2,13 @@
 
 use super::interpreter::Interpreter;
 use super::lookup::Lookup;
-use crate::base::allowance::Allowance;
-use crate::instance::patience::{Patience, Replacement, Stake};
 use crate::notify::unblock::Answer;
 use crate::stats::commands::CommandCounts;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_instance::base::allowance::Allowance;
+use tandem_instance::patience::{Patience, Replacement, Stake};
 use tandem_link::quorum::Gate;
 use tandem_merge::{Concurrency, EffectWriter, Stamp};
 use tandem_store::{Lsn, Receipt};
@@ -106,7 +106,7 @@ pub struct Turn {
     pub now: Stamp,
     /// Unix milliseconds of the wall clock, read at the same time.
     pub wall_ms: u64,
-    /// Tag of the current origin; see [`Instance::writer_tag`](crate::instance::Instance::writer_tag).
+    /// Tag of the current origin; see [`Instance::writer_tag`](tandem_instance::Instance::writer_tag).
     pub writer_tag: u32,
     /// The concurrent writes that commands have to expect.
     pub concurrency: Concurrency,
@@ -167,7 +167,7 @@ impl Turn {
             },
             style: tandem_execute::Style::USUAL,
             lookup: Lookup::default(),
-            random: fastrand::Rng::with_seed(crate::base::random::random_u64()),
+            random: fastrand::Rng::with_seed(tandem_instance::base::random::random_u64()),
             interpreter: None,
         }
     }

@@ -2,8 +2,8 @@
 
 use super::server::Server;
 use super::turn::Turn;
-use crate::base::machine::uptime_ms;
 use std::time::{Duration, Instant};
+use tandem_instance::base::machine::uptime_ms;
 
 /// Reads the time that the next commands see.
 #[inline]

@@ -1,11 +1,11 @@
 //! The logs of slow commands, large requests and large replies, newest commands first.
 
-use crate::base::machine::wall_ms;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tandem_config::{Config, is_secret};
+use tandem_instance::base::machine::wall_ms;
 use tandem_lock::Mutex;
 
 /// A logged command.

@@ -1,9 +1,9 @@
 //! The keys that take the most time and traffic, between `HOTKEYS START` and `STOP`.
 
 use super::heaviest::Heaviest;
-use crate::base::memory::cpu_seconds;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tandem_instance::base::memory::cpu_seconds;
 use tandem_lock::Mutex;
 use tokio_util::sync::CancellationToken;
 

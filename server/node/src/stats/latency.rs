@@ -2,10 +2,10 @@
 
 pub mod report;
 
-use crate::base::machine::wall_ms;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tandem_instance::base::machine::wall_ms;
 use tandem_lock::Mutex;
 
 /// Number of samples per event, one per second, as in Redis.

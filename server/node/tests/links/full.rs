@@ -8,7 +8,7 @@ mod violations;
 use crate::support::{Node, Setup, converged, start_diverged, until};
 use std::path::Path;
 use tandem_config::Config;
-use tandem_node::base::writes::Write;
+use tandem_instance::base::writes::Write;
 use tandem_proto::Epoch;
 use tandem_proto::status::LinkState::{FullResync, Streaming};
 use tandem_store::Lsn;

@@ -2,7 +2,7 @@
 
 use crate::support::{Node, Setup, converged, until};
 use tandem_config::Secret;
-use tandem_node::instance::identity::{Meta, Peer, StoredRole, Target};
+use tandem_instance::identity::{Meta, Peer, StoredRole, Target};
 use tandem_proto::status::LinkState::{Refused, Streaming};
 use tandem_proto::{Epoch, ServerId};
 

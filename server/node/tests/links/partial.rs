@@ -2,7 +2,7 @@
 
 use crate::support::{Node, Setup, converged, start_diverged, start_members, start_pair, until};
 use std::time::Duration;
-use tandem_node::base::writes::Write;
+use tandem_instance::base::writes::Write;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Streaming;
 use tandem_proto::{Epoch, ServerId};
@@ -149,7 +149,7 @@ async fn a_promotion_collects_what_another_replica_alone_holds() {
     assert_eq!(collected.failed, Vec::new());
     assert_eq!(collected.complete, vec![ahead.target()]);
     assert_eq!(next.all(0), ahead.all(0));
-    let gone = tandem_node::instance::identity::Target {
+    let gone = tandem_instance::identity::Target {
         host: "127.0.0.1".to_owned(),
         port: 1,
     };

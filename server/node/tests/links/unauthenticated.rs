@@ -3,11 +3,11 @@
 use crate::support::{Node, Setup, converged, let_in, listen, read_message, send, until};
 use std::net::Ipv4Addr;
 use tandem_config::{Config, LINK_PORT_OFFSET, Secret};
+use tandem_instance::identity::StoredRole;
 use tandem_link::message::{FORMAT, WelcomeDatabase};
 use tandem_link::proof::Greeting;
 use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, Version, Welcome};
 use tandem_merge::{Kind, Origin, OriginIndex, Origins, VersionVector};
-use tandem_node::instance::identity::StoredRole;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Refused;
 use tandem_proto::{Epoch, ServerId};
@@ -222,7 +222,7 @@ async fn a_clone_is_believed_only_from_a_side_that_proved_the_secret() {
     let life = node.promote();
     node.set(0, "k", "v");
     let (listener, target) = listen().await;
-    let peer = tandem_node::instance::identity::Peer {
+    let peer = tandem_instance::identity::Peer {
         target,
         server_id: ServerId(2),
         password: None,

@@ -4,7 +4,7 @@ use crate::gate::Gate;
 use crate::support::{Client, Site, simple, until, wait_for_replica};
 use std::io::{ErrorKind, Read as _};
 use std::time::Duration;
-use tandem_node::base::machine::Machine;
+use tandem_instance::base::machine::Machine;
 use tandem_proto::value::{Value, encode_command};
 use tandem_store::disk::SYNC_STEP_BYTES;
 

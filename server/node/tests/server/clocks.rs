@@ -4,8 +4,8 @@ use crate::support::{Client, Site, converged, pair_on, simple, star_on, until};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use tandem_instance::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_merge::steady::Reading;
-use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_proto::value::Value;
 
 const HOUR_MS: i64 = 3_600_000;

@@ -4,7 +4,7 @@ use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tandem_node::base::machine::Machine;
+use tandem_instance::base::machine::Machine;
 use tandem_sim::disk::SimDisk;
 use tandem_store::disk::{Disk, DiskFile, RealDisk, Space};
 

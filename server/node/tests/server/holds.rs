@@ -3,7 +3,7 @@
 use crate::support::{
     Site, assert_error, converged, primary_with_replica, until, wait_for_replica,
 };
-use tandem_node::base::holds::Task;
+use tandem_instance::base::holds::Task;
 use tandem_proto::status::LinkState;
 
 /// Lets the maintenance thread run all its other tasks, including those of each second.

@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use tandem_config::LINK_PORT_OFFSET;
+use tandem_instance::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_merge::steady::Reading;
-use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_proto::value::Value;
 use tandem_support::proxy::{Direction, Proxy};
 

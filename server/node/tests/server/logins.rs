@@ -6,7 +6,7 @@ use crate::quorum::{
 };
 use crate::support::{Client, Site, assert_error, free_port, simple, until};
 use crate::waiting::{await_loss, default_group};
-use tandem_node::base::machine::Machine;
+use tandem_instance::base::machine::Machine;
 
 fn asking(port: u16, line: &str) -> Client {
     let mut client = Client::connect(port);

@@ -3,8 +3,8 @@
 use crate::feed::Tap;
 use crate::support::{Client, Site, TIMEOUT, assert_error, converged, until, until_within};
 use std::sync::Arc;
+use tandem_instance::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_merge::steady::Reading;
-use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_proto::Epoch;
 use tandem_proto::status::quorum::Charter;
 use tandem_proto::value::Value;

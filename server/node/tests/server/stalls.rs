@@ -8,9 +8,9 @@ use std::net::Shutdown;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tandem_instance::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_link::tenure::HANG_TIMEOUT_MS;
 use tandem_merge::steady::Reading;
-use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 
 /// Clocks that block an I/O thread when it reads them, for as long as the gate is locked.
 #[derive(Default)]

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tandem_config::Config;
-use tandem_node::base::holds::Task;
-use tandem_node::base::machine::Machine;
+use tandem_instance::base::holds::Task;
+use tandem_instance::base::machine::Machine;
 use tandem_node::process::start::Running;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::{Value, encode_command};
@@ -244,7 +244,7 @@ impl Site {
     /// Whether it may have been replaced without its knowledge.
     pub(crate) fn has_lapsed(&self) -> bool {
         let server = self.running.as_ref().expect("it runs").server();
-        let now_ms = tandem_node::base::machine::uptime_ms();
+        let now_ms = tandem_instance::base::machine::uptime_ms();
         server.instance.tenure.has_lapsed(now_ms)
     }
 

@@ -403,7 +403,7 @@ fn an_origin_from_before_the_server_had_an_id_is_closed() {
 fn a_clock_far_ahead_raises_an_alarm() {
     let (one, two) = pair(&["--max-clock-skew", "1"]);
     let database = two.database(0);
-    let ahead = tandem_node::base::machine::wall_ms() + 60_000;
+    let ahead = tandem_instance::base::machine::wall_ms() + 60_000;
     let wall = tandem_merge::stamp::stamp_of_ms(ahead);
     let receipt = database
         .append_heartbeat(wall, false, &[])

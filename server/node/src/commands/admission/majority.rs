@@ -3,10 +3,10 @@
 use super::denial::Denial;
 use crate::auth::login::{CHANGE_PERIOD, awaits_change};
 use crate::commands::context::Context;
-use crate::instance::identity::StoredRole;
-use crate::instance::patience::{Patience, Stake};
 use crate::state::server::Server;
 use crate::state::session::Session;
+use tandem_instance::identity::StoredRole;
+use tandem_instance::patience::{Patience, Stake};
 use tandem_link::quorum::Gate;
 use tandem_proto::command::{CommandSpec, Flags, Rules};
 use tandem_proto::{Code, Refusal};

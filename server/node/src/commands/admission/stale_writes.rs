@@ -2,11 +2,11 @@
 
 use super::denial::Denial;
 use super::pause::has_to_wait;
-use crate::base::machine::uptime_ms;
 use crate::commands::context::Context;
 use crate::commands::step::Request;
 use crate::state::pause::Paused;
 use crate::state::turn::Turn;
+use tandem_instance::base::machine::uptime_ms;
 use tandem_link::tenure::WriteVerdict;
 use tandem_proto::{Code, Refusal};
 

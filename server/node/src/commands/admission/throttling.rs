@@ -2,11 +2,11 @@
 
 use super::denial::Denial;
 use super::pause::{is_writing_script, runs_any};
-use crate::base::machine::uptime_ms;
 use crate::commands::context::Context;
 use crate::commands::step::Request;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
+use tandem_instance::base::machine::uptime_ms;
 use tandem_proto::command::Flags;
 use tandem_proto::{Code, Refusal};
 

@@ -1,10 +1,10 @@
 //! Notifications of atomic commands, which are sent once their records are written.
 
-use crate::base::publication::Topic;
 use crate::commands::pubsub;
 use crate::commands::uses::Restored;
 use crate::notify::keyspace_events::{Event, KeyEvent};
 use crate::state::server::Server;
+use tandem_instance::base::publication::Topic;
 
 /// A message, an event, or a use of a key.
 #[derive(Debug)]

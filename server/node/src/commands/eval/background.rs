@@ -1,7 +1,6 @@
 //! Runs a slow script on the script thread, while other clients get `BUSY`.
 
 use super::run::run_alone;
-use crate::base::inbox::Message;
 use crate::commands::atomic::Outcome;
 use crate::commands::caching;
 use crate::commands::compile::interpreter;
@@ -19,6 +18,7 @@ use crate::state::turn_boundary::{begin_turn, write_logs};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
+use tandem_instance::base::inbox::Message;
 use tandem_proto::command::{CommandId, CommandSpec};
 use tandem_proto::reply::Reply;
 use tandem_script::digest;

@@ -2,8 +2,8 @@
 //!
 //! The writes and messages of a script, and the keys that it has read, stay in memory until it ends.
 
-use crate::base::memory;
 use std::time::{Duration, Instant};
+use tandem_instance::base::memory;
 
 /// Interval between two measurements. Shorter scripts are never measured.
 const PERIOD: Duration = Duration::from_millis(10);

@@ -1,8 +1,6 @@
 //! `FLUSHDB` and `FLUSHALL`. A flush that has to search for counters of other masters runs outside
 //! of the workers, and goes on if its client leaves.
 
-use crate::base::inbox::Message;
-use crate::base::writes::Write;
 use crate::commands::context::Context;
 use crate::commands::data::note;
 use crate::commands::flow::Flow;
@@ -13,6 +11,8 @@ use crate::state::server::Server;
 use crate::state::session::Session;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::base::inbox::Message;
+use tandem_instance::base::writes::Write;
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_store::hash::{SLICES, STRIPES};
 use tandem_store::{Database, Receipt, StoreError};

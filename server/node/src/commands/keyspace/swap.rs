@@ -1,6 +1,5 @@
 //! `SWAPDB`. It runs outside of the workers, because it waits for their commands to end.
 
-use crate::base::inbox::Message;
 use crate::commands::flow::Flow;
 use crate::commands::resolve::{OUT_OF_RANGE, existing};
 use crate::commands::store_errors::refuse;
@@ -8,6 +7,7 @@ use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::swap::SwapError;
 use std::sync::Arc;
+use tandem_instance::base::inbox::Message;
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::{Code, Refusal};

@@ -1,16 +1,16 @@
 //! Finds the partition of a command in a sharded cluster, or sends the client to another node.
 
 use super::limits::{NO_MAP, check_command};
-use crate::base::machine::uptime_ms;
 use crate::commands::context::Context;
 use crate::commands::script_body::declares_writes;
 use crate::commands::step::Request;
 use crate::commands::store_errors::refuse;
-use crate::instance::identity::StoredRole;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
 use std::time::Duration;
+use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::identity::StoredRole;
 use tandem_proto::command::{CommandId, Group, Mode, Rules};
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{Shard, slot_of};

@@ -1,9 +1,9 @@
 //! Lets keys expire without an absent master if it cannot have them (merge-model.md, rule 11). All others wait for its
 //! return or its removal, however long that takes, because it may have renewed them.
 
-use crate::base::machine::now;
-use crate::instance::Instance;
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::machine::now;
 use tandem_merge::Stamp;
 use tandem_merge::stamp::ms_of;
 use tandem_proto::ServerId;

@@ -4,10 +4,10 @@ mod fields;
 
 use super::absence::Absence;
 use super::replicas::ReplicaRecords;
-use crate::instance::identity::Meta;
 use crate::notify::keyspace_events::{Event, KeyEvent, Notifier};
 use std::collections::BTreeSet;
 use std::time::Instant;
+use tandem_instance::identity::Meta;
 use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
 use tandem_merge::overruled::mark_as_sweep;
@@ -388,11 +388,11 @@ impl ExpiryPass<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::machine::Machine;
-    use crate::instance::Instance;
     use smallvec::SmallVec;
     use std::sync::Arc;
     use tandem_config::Config;
+    use tandem_instance::Instance;
+    use tandem_instance::base::machine::Machine;
     use tandem_merge::stamp::stamp_of_ms;
     use tandem_store::tree::Engine;
     use tandem_store::{Options, Store};

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use super::Worker;
-use crate::base::inbox::Message;
+use tandem_instance::base::inbox::Message;
 
 impl Worker {
     /// Counts the buffers of a connection after they have changed.

@@ -1,12 +1,12 @@
 //! Drives the direct reads of an I/O thread, and resumes the connections whose keys have arrived.
 
 use super::Worker;
-use crate::base::inbox::Ticket;
 use crate::net::connection::Hold;
 use crate::net::loading::Loading;
 use mio::unix::SourceFd;
 use mio::{Interest, Token};
 use std::os::fd::AsRawFd;
+use tandem_instance::base::inbox::Ticket;
 
 /// Token of the event for ended reads. It names no connection, so the event only begins a turn.
 const DISK: Token = Token(usize::MAX - 7);

@@ -1,16 +1,16 @@
 //! What an I/O thread does with the messages of other threads.
 
 use super::Worker;
-use crate::base::inbox::{ListenerKind, Message, Ticket};
-use crate::base::publication::Publication;
 use crate::commands::end_departed_subscriptions;
-use crate::instance::patience::Stake;
 use crate::net::admit::admit;
 use crate::net::socket::has_left;
 use crate::state::session::Session;
 use std::ops::RangeInclusive;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
+use tandem_instance::base::inbox::{ListenerKind, Message, Ticket};
+use tandem_instance::base::publication::Publication;
+use tandem_instance::patience::Stake;
 use tandem_proto::Side;
 
 /// Whether an application may have opened this connection through the Service of a group, within the given period.

@@ -1,13 +1,13 @@
 //! Ends the waits of connections: for a pause, for a majority, and for data that this instance can no longer serve.
 
 use super::Worker;
-use crate::base::inbox::Ticket;
 use crate::commands::hand_over;
-use crate::instance::freshness::Service;
-use crate::instance::patience::{Patience, Stake};
 use crate::net::connection::{CLOSED_TIMEOUT, Connection, Hold, park};
 use crate::state::turn::QuorumView;
 use std::time::Duration;
+use tandem_instance::base::inbox::Ticket;
+use tandem_instance::freshness::Service;
+use tandem_instance::patience::{Patience, Stake};
 use tandem_link::quorum::Gate;
 use tandem_link::tenure::WriteVerdict;
 use tandem_proto::shards::slot_of;

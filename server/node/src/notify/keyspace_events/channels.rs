@@ -10,9 +10,9 @@
 //! ```
 
 use super::event::KeyEvent;
-use crate::base::publication::Topic;
 use crate::notify::pubsub::PubSub;
 use tandem_config::EventClasses;
+use tandem_instance::base::publication::Topic;
 
 /// Publishes an event in the enabled channels. `database` is the number that clients know.
 pub(super) fn publish(

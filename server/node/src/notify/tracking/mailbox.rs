@@ -1,9 +1,9 @@
 //! Invalidations that wait for the worker of a connection.
 
-use crate::base::inbox::{Inbox, Message, Ticket};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_instance::base::inbox::{Inbox, Message, Ticket};
 use tandem_lock::Mutex;
 use tandem_proto::reply::{Protocol, Reply};
 
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn too_many_waiting_keys_invalidate_the_whole_cache() {
-        let (_poll, inbox) = crate::base::inbox::poll_with_inbox(0).unwrap();
+        let (_poll, inbox) = tandem_instance::base::inbox::poll_with_inbox(0).unwrap();
         let mailbox = Mailbox::new(
             &inbox,
             Ticket {

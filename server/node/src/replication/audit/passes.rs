@@ -1,13 +1,13 @@
 //! Audits one receiver again and again, at its share of `audit-rate`.
 
 use super::exchange::compare;
-use crate::base::machine::{uptime_ms, wall_ms};
 use crate::replication::audit_progress::Progress;
 use crate::replication::downstream::Downstream;
 use crate::replication::shared::Shared;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::base::machine::{uptime_ms, wall_ms};
 use tandem_link::{Verdict, Welcome};
 use tandem_store::Database;
 use tokio::task::spawn_blocking;

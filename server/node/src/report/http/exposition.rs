@@ -1,6 +1,5 @@
 //! Metrics whose values are read when Prometheus requests them.
 
-use crate::earlier::metrics::deprecated_name;
 use crate::stats::Latencies;
 use prometheus_client::encoding::{
     DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, EncodeLabelSet, MetricEncoder,
@@ -9,6 +8,7 @@ use prometheus_client::encoding::{
 use prometheus_client::metrics::MetricType;
 use std::fmt::Result;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tandem_instance::earlier::metrics::deprecated_name;
 
 /// Writer for the response to one request.
 #[derive(Debug)]

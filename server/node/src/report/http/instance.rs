@@ -1,10 +1,10 @@
 //! Metrics of the instance: its role, its clocks and its resources.
 
 use super::exposition::{Page, read, seconds};
-use crate::base::memory;
 use crate::state::server::Server;
 use std::fmt::Result;
 use std::sync::atomic::Ordering;
+use tandem_instance::base::memory;
 use tandem_proto::status::Role;
 use tandem_store::disk::{Disk, RealDisk, Space};
 

@@ -1,8 +1,8 @@
 //! Metrics of quorum mode.
 
 use super::exposition::{Page, read};
-use crate::instance::Instance;
 use std::fmt::Result;
+use tandem_instance::Instance;
 use tandem_proto::status::quorum::ElectionMode;
 
 pub(super) fn write(instance: &Instance, page: &mut Page<'_>) -> Result {

@@ -2,14 +2,14 @@
 
 use super::metrics;
 use super::subject::Subject;
-use crate::base::inbox::Message;
-use crate::instance::Instance;
-use crate::instance::identity::StoredRole;
 use crate::state::server::Server;
 use hyper::StatusCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::inbox::Message;
+use tandem_instance::identity::StoredRole;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::log::LogError;
 use tokio::time::Instant;

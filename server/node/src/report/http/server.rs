@@ -3,8 +3,6 @@
 
 use super::responses::{HttpReply, answer};
 use super::subject::Subject;
-use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
-use crate::base::tasks::boxed;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
@@ -17,6 +15,8 @@ use std::net::TcpListener;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::base::tasks::boxed;
+use tandem_instance::base::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tokio::time::timeout;

@@ -2,8 +2,8 @@
 
 use super::text::field;
 use crate::import::usage::SEARCH_INDEXES;
-use crate::instance::Instance;
-use crate::instance::import_state::{Marker, Phase};
+use tandem_instance::Instance;
+use tandem_instance::import_state::{Marker, Phase};
 
 /// Writes the role of a master. The one that imports appears as a replica of Redis.
 pub(super) fn about_master(instance: &Instance, out: &mut String) {

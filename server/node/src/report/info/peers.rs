@@ -1,8 +1,8 @@
 //! The section `Peers`: other groups and the links with them in both directions.
 
 use super::text::{field, line};
-use crate::instance::identity::Target;
 use crate::state::server::Server;
+use tandem_instance::identity::Target;
 use tandem_proto::status::{LinkKind, LinkState};
 
 /// Whether there are other groups.

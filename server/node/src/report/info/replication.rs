@@ -4,8 +4,8 @@
 //! the offset of a replica can be compared with that of its primary.
 
 use super::text::{field, line};
-use crate::instance::identity::{Meta, StoredRole};
 use crate::state::server::Server;
+use tandem_instance::identity::{Meta, StoredRole};
 use tandem_merge::VersionVector;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus, ReceiverStatus};
 use tandem_store::{Database, Lsn};

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use tandem_config::{ClientsBound, Config};
 
-use crate::base::memory;
+use tandem_instance::base::memory;
 
 /// Buffers count in whole steps, so that ordinary commands do not change the sum.
 const STEP_BYTES: usize = 4 << 10;

@@ -2,16 +2,16 @@
 
 use super::queue::Queue;
 use crate::auth::account::Account;
-use crate::base::writes::Writes;
 use crate::feed::follower;
 use crate::feed::outlet::Outlet;
-use crate::instance::patience::Stake;
 use crate::notify::tracking::{Mailbox, Tracking};
 use crate::state::detached::Detached;
 use crate::state::rate_limits::Penalty;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
+use tandem_instance::base::writes::Writes;
+use tandem_instance::patience::Stake;
 use tandem_link::tenure::Doubt;
 use tandem_proto::command::Named;
 use tandem_proto::{Refusal, Side};

@@ -5,7 +5,7 @@ use crate::quorum::{Boot, IMPATIENT, await_voters, group_on};
 use crate::shards::{SHARD, words};
 use crate::support::{Site, pair_on, until, wait_for_replica};
 use std::sync::Arc;
-use tandem_node::base::machine::Machine;
+use tandem_instance::base::machine::Machine;
 use tandem_sim::disk::{Crash, SimDisk};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

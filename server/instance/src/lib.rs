@@ -1,0 +1,42 @@
+//! One instance: its identity and role, its clock, and its data directory.
+//!
+//! ```text
+//! start:  damage ─▶ deployment ─▶ identity ─▶ state ─▶ boot ─▶ role
+//! ```
+
+#![expect(
+    missing_docs,
+    reason = "part of the `tandem` binary, not a library for others"
+)]
+#![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
+
+pub mod base;
+pub mod boot;
+pub mod caller;
+pub mod catalog;
+pub mod clock;
+pub mod conflicts;
+pub mod damage;
+mod deployment;
+mod directory;
+pub mod earlier;
+mod elections;
+pub mod freshness;
+mod group_lag;
+pub mod identity;
+pub mod import_state;
+pub mod log_progress;
+mod lost;
+pub mod neighbours;
+pub mod patience;
+mod quorum;
+mod role;
+pub mod routing;
+pub mod socket;
+mod state;
+pub mod succession;
+pub mod syncer;
+pub mod tenure;
+
+pub use state::Instance;
+pub use tandem_link::role::RoleError;

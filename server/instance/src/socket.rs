@@ -1,0 +1,69 @@
+//! Sockets between instances, with or without TLS. With TLS, both sides have certificates.
+
+use crate::base::plaintext::opens_with_handshake;
+use crate::base::tls::LinkTls;
+use crate::state::Instance;
+use std::io;
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsStream};
+use tokio_util::either::Either;
+
+/// A connection between two instances.
+pub type Socket = Either<TcpStream, TlsStream<TcpStream>>;
+
+fn certificates(instance: &Instance) -> io::Result<LinkTls> {
+    let identity = instance.tls.current();
+    let links = identity.and_then(|identity| identity.links.clone());
+    links.ok_or_else(|| {
+        io::Error::other("TLS is configured, and there are no certificates with a CA")
+    })
+}
+
+fn failed(error: &io::Error) -> io::Error {
+    let text = format!(
+        "TLS handshake failed: {error}; both sides need TLS, and certificates of the same CA"
+    );
+    io::Error::new(error.kind(), text)
+}
+
+/// Accepts a connection from another instance. With `tls-allow-plaintext`, that instance chooses whether it is
+/// encrypted. The caller sets the deadline.
+pub async fn accept(
+    instance: &Instance,
+    socket: TcpStream,
+    is_encrypted: bool,
+) -> io::Result<Socket> {
+    socket.set_nodelay(true)?;
+    let accepts_both = instance.config.read().tls_allow_plaintext;
+    let is_encrypted = if accepts_both {
+        opens_with_handshake(&socket).await?
+    } else {
+        is_encrypted
+    };
+    if !is_encrypted {
+        return Ok(Either::Left(socket));
+    }
+    let acceptor = TlsAcceptor::from(certificates(instance)?.accept);
+    let session = acceptor.accept(socket).await;
+    Ok(Either::Right(
+        session.map_err(|error| failed(&error))?.into(),
+    ))
+}
+
+/// Connects to another instance.
+pub async fn dial(
+    instance: &Instance,
+    host: &str,
+    port: u16,
+    is_encrypted: bool,
+) -> io::Result<Socket> {
+    let certificates = is_encrypted.then(|| certificates(instance)).transpose()?;
+    let socket = tandem_client::connect((host, port)).await?;
+    let Some(certificates) = certificates else {
+        return Ok(Either::Left(socket));
+    };
+    let session = tandem_client::tls::handshake(certificates.dial, host, socket).await;
+    Ok(Either::Right(
+        session.map_err(|error| failed(&error))?.into(),
+    ))
+}
