@@ -2,6 +2,7 @@
 //! blocking commands.
 
 pub mod blocked;
+mod from_links;
 mod frontend;
 pub mod keyspace_events;
 pub mod monitor;

@@ -2,6 +2,7 @@
 
 mod descriptors;
 mod executor;
+mod node;
 pub mod scratch;
 pub mod service;
 pub mod start;

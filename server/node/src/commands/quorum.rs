@@ -77,7 +77,7 @@ async fn answer(
                 authority,
             };
             let turn = instance.promoting.lock().await;
-            let records = promote(server, links, &turn, nomination, timeout).await?;
+            let records = promote(&server.as_node(), links, &turn, nomination, timeout).await?;
             Ok(Some(describe_promotion(server, records, begun)))
         }
         QuorumCommand::Seal {
@@ -85,7 +85,7 @@ async fn answer(
             candidate,
             server_id,
         } => {
-            let ballot = cast_ballot(server, term, &candidate, server_id).await?;
+            let ballot = cast_ballot(&server.as_node(), term, &candidate, server_id).await?;
             Ok(Some(serde_json::json!(ballot).to_string()))
         }
         QuorumCommand::Voters { epoch, voters } => {
@@ -124,10 +124,10 @@ pub(super) fn promote_listed(
         let outcome = if is_done {
             Ok(0)
         } else {
-            let roll = Roll::call(&server).await;
+            let roll = Roll::call(&*server).await;
             let initiative = epoch.map_or(Initiative::Administrator, |_| Initiative::Server);
             let epoch = roll.next_epoch().max(epoch.unwrap_or(Epoch::NONE));
-            roll.promote(&server, &links, &turn, epoch, initiative)
+            roll.promote(&server.as_node(), &links, &turn, epoch, initiative)
                 .await
         };
         encode(outcome.map(|records| epoch.map(|_| describe_promotion(&server, records, begun))))

@@ -207,7 +207,7 @@ fn demote(server: &Arc<Server>, epoch: Epoch) -> Flow {
         }
         let _promoting = server.instance.elections.begin_promotion();
         let _leaving = match server.instance.quorum.leading() {
-            Some(_) => Some(step_down(&server).await),
+            Some(_) => Some(step_down(&server.as_node()).await),
             None => None,
         };
         let stored = block_in_place(|| server.instance.demote(Some(epoch)));
@@ -239,7 +239,7 @@ fn promote(
             return quorum::encode(Err(error));
         }
         let _leaving = match instance.quorum.leading() {
-            Some(term) if term.epoch < epoch => Some(step_down(&server).await),
+            Some(term) if term.epoch < epoch => Some(step_down(&server.as_node()).await),
             _ => None,
         };
         let promoted = block_in_place(|| instance.become_writer(epoch));

@@ -5,7 +5,7 @@
 //! they can forward to the winner at once.
 
 use super::rw_route::{learn_from, voter_view};
-use crate::state::server::Server;
+use crate::replication::Node;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,8 +24,8 @@ use tokio::time::{sleep, timeout};
 const CHECK_PAUSE: Duration = Duration::from_millis(10);
 
 /// Runs the checks until the server stops.
-pub(crate) async fn run(server: Arc<Server>) {
-    let instance = &server.instance;
+pub(crate) async fn run(node: Arc<dyn Node>) {
+    let instance = node.instance();
     let tenure = &instance.tenure;
     loop {
         let period = Duration::from_millis(tenure.timeout_ms() / 6);
@@ -33,19 +33,19 @@ pub(crate) async fn run(server: Arc<Server>) {
         let now_ms = uptime_ms();
         if instance.routing.with(|it| it.open_if_abandoned(now_ms)) {
             tracing::warn!("the operator has not finished moving -rw here, opening the port");
-            server.rerouted();
+            node.rerouted();
         }
         let is_due = tenure.is_managed()
             && !instance.config.read().hub
             && tenure.with(|it| it.is_check_due(now_ms));
         if instance.is_writable() && (is_wanted.is_ok() || is_due) {
-            check(&server, now_ms).await;
+            check(&*node, now_ms).await;
             sleep(CHECK_PAUSE).await;
         } else if !instance.is_writable()
             && (is_due || instance.routing.has_waiting())
             && let Some(view) = voter_view(instance)
         {
-            check_as_voter(&server, &view, now_ms).await;
+            check_as_voter(&*node, &view, now_ms).await;
         }
     }
 }
@@ -75,8 +75,8 @@ fn is_opening(status: &InstanceStatus) -> bool {
     route.is_some_and(|it| it.holder == status.instance_id)
 }
 
-async fn check_as_voter(server: &Server, view: &VoterView, asked_ms: u64) {
-    let instance = &server.instance;
+async fn check_as_voter(node: &dyn Node, view: &VoterView, asked_ms: u64) {
+    let instance = node.instance();
     let meta = instance.meta();
     let neighbours = instance.neighbours.all().into_iter();
     let targets = neighbours
@@ -89,7 +89,7 @@ async fn check_as_voter(server: &Server, view: &VoterView, asked_ms: u64) {
             continue;
         };
         if !is_opening(&status) {
-            learn_from(server, &address, &status);
+            learn_from(node, &address, &status);
         }
         answered.push(status.instance_id);
         let has_majority = view.voters.has_majorities(|id| answered.contains(id));
@@ -101,14 +101,14 @@ async fn check_as_voter(server: &Server, view: &VoterView, asked_ms: u64) {
     }
 }
 
-async fn check(server: &Server, asked_ms: u64) {
-    let instance = &server.instance;
+async fn check(node: &dyn Node, asked_ms: u64) {
+    let instance = node.instance();
     let meta = instance.meta();
     let mut questions = ask_all(instance, meta.other_addresses().collect());
     let conclude = |finding| {
         if instance.meta().incarnation == meta.incarnation {
             instance.tenure.with(|it| it.checked(asked_ms, finding));
-            server.wake_workers();
+            node.wake_workers();
         }
     };
     let mut is_complete = true;
@@ -117,7 +117,7 @@ async fn check(server: &Server, asked_ms: u64) {
             is_complete = false;
             continue;
         };
-        learn_from(server, &address, &status);
+        learn_from(node, &address, &status);
         if known_epoch(&status, meta.server_id) > meta.writer_epoch {
             is_complete = false;
             conclude(Finding::Replaced);

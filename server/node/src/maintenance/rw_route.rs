@@ -1,8 +1,7 @@
 //! Lets the `rw-port` follow elections and changed addresses without the operator. [`tandem_link::routing`] has the
 //! rules.
 
-use crate::report::status::status;
-use crate::state::server::Server;
+use crate::replication::Node;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,21 +47,21 @@ pub(super) fn voter_view(instance: &Instance) -> Option<VoterView> {
 }
 
 /// Takes the route from the status of the instance at `address`.
-pub(super) fn learn_from(server: &Server, address: &Address, status: &InstanceStatus) {
+pub(super) fn learn_from(node: &dyn Node, address: &Address, status: &InstanceStatus) {
     let Some(rw) = &status.rw else { return };
     let reporter = Address {
         host: address.host.clone(),
         port: rw.port,
     };
-    let routing = &server.instance.routing;
+    let routing = &node.instance().routing;
     if routing.with(|it| it.hear(rw.route.as_ref(), &status.instance_id, reporter)) {
-        report_change(server);
+        report_change(node);
     }
 }
 
 /// Reviews the route and the tenure until the server stops.
-pub(crate) async fn run(server: Arc<Server>) {
-    let instance = &server.instance;
+pub(crate) async fn run(node: Arc<dyn Node>) {
+    let instance = node.instance();
     let has_port = instance.routing.status().is_some();
     let mut cards = instance.neighbours.subscribe();
     let mut attempts = JoinSet::new();
@@ -73,9 +72,9 @@ pub(crate) async fn run(server: Arc<Server>) {
             renew_tenure(instance, view);
         }
         if has_port {
-            read_cards(&server);
+            read_cards(&*node);
             if instance.routing.with(|it| it.review(view.as_ref())) {
-                report_change(&server);
+                report_change(&*node);
             }
         }
         drop(attempts.try_join_next());
@@ -86,7 +85,7 @@ pub(crate) async fn run(server: Arc<Server>) {
                 .routing
                 .with(|it| it.inheritance(view, uptime_ms()))
         {
-            attempts.spawn(inherit(Arc::clone(&server), attempt));
+            attempts.spawn(inherit(Arc::clone(&node), attempt));
         }
         let period = if view.is_some() {
             VOTER_PERIOD
@@ -111,8 +110,8 @@ fn renew_tenure(instance: &Instance, view: &VoterView) {
     });
 }
 
-fn read_cards(server: &Server) {
-    let instance = &server.instance;
+fn read_cards(node: &dyn Node) {
+    let instance = node.instance();
     let cards = instance.neighbours.cards();
     let is_news = instance.routing.with(|routing| {
         let mut is_news = false;
@@ -126,24 +125,24 @@ fn read_cards(server: &Server) {
         is_news
     });
     if is_news {
-        report_change(server);
+        report_change(node);
     }
 }
 
-fn report_change(server: &Server) {
-    let instance = &server.instance;
+fn report_change(node: &dyn Node) {
+    let instance = node.instance();
     let route = instance.routing.with(|it| it.route().cloned());
     let is_open = instance.routing.is_open();
     tracing::info!(?route, is_open, "the route of -rw has changed");
     // Cards, Sentinel and the cluster topology do not wait until the route is stored.
     instance.bump();
-    server.rerouted();
+    node.rerouted();
 }
 
 /// Asks the other groups until they agree, the route changes, or the attempt expires.
-async fn inherit(server: Arc<Server>, mut attempt: Inheritance) {
-    let instance = &server.instance;
-    let Some(links) = server.links() else { return };
+async fn inherit(node: Arc<dyn Node>, mut attempt: Inheritance) {
+    let instance = node.instance();
+    let Some(links) = node.links() else { return };
     let meta = instance.meta();
     let neighbours = instance.neighbours.all().into_iter();
     let foreign = neighbours.filter(|it| it.server_id != meta.server_id);
@@ -164,18 +163,18 @@ async fn inherit(server: Arc<Server>, mut attempt: Inheritance) {
         questions.spawn(ask(Arc::clone(instance), address.clone(), DRAIN_MS + 5));
         // The address of a pod can belong to another data set by now.
         if let Some(answer) = answer.filter(|it| it.cluster_id == meta.cluster_id) {
-            learn_from(&server, &address, &answer);
+            learn_from(&*node, &address, &answer);
             found.extend(members_of_hub(&answer));
             attempt.hear(answer, asked_ms, uptime_ms());
         }
 
-        let own = status(&server, links);
+        let own = node.status(links);
         let Some(view) = voter_view(instance) else {
             return;
         };
         let routing = &instance.routing;
         if routing.with(|it| it.inherit(&attempt, &view, &own, uptime_ms())) {
-            return report_change(&server);
+            return report_change(&*node);
         }
         if !routing.with(|it| it.awaits(&attempt, &view)) {
             return;

@@ -311,26 +311,26 @@ fn start_links(
     addresses: &[(SocketAddr, bool)],
 ) -> std::io::Result<ElectorTask> {
     let _runtime = server.runtime.enter();
-    let shared = Shared::new(Arc::clone(&server.instance), Arc::clone(&server.frontend));
+    let shared = Shared::new(Arc::clone(&server.instance), server.frontend.clone());
     let elector = ElectorTask::prepare(&shared);
     let links = Links::start_with(shared, addresses)?;
     server.set_links(Arc::clone(&links));
     crate::moves::start(server, &links.shared);
     server.spawn(crate::moves::clusters::run(Arc::clone(server)));
-    server.spawn(quorum::resume::run(Arc::clone(server), Arc::clone(&links)));
+    server.spawn(quorum::resume::run(server.as_node(), Arc::clone(&links)));
     server.spawn(quorum::membership::run(
-        Arc::clone(server),
+        server.as_node(),
         Arc::clone(&links),
     ));
-    Ok(ElectorTask::start(server, &links, elector))
+    Ok(ElectorTask::start(&server.as_node(), &links, elector))
 }
 
 /// Starts the tasks that watch the role, the route and the other sites.
 fn start_watching(server: &Arc<Server>) {
     server.spawn(site_lag::run(Arc::clone(server)));
     server.spawn(watch_primary(Arc::clone(server)));
-    server.spawn(role_check::run(Arc::clone(server)));
-    server.spawn(rw_route::run(Arc::clone(server)));
+    server.spawn(role_check::run(server.as_node()));
+    server.spawn(rw_route::run(server.as_node()));
 }
 
 fn serve(

@@ -9,9 +9,9 @@ use super::promotion::{COLLECT_TIMEOUT, cast_ballot, promote};
 use super::request::{Request, SealReply};
 use super::step_down::step_down;
 use crate::replication::Links;
+use crate::replication::Node;
 use crate::replication::calls::{CallFailure, IncomingCall};
 use crate::replication::shared::Shared;
-use crate::state::server::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -74,10 +74,10 @@ impl ElectorTask {
         Elector::new(&facts, memory, random_u64())
     }
 
-    pub(crate) fn start(server: &Arc<Server>, links: &Arc<Links>, elector: Elector) -> Self {
+    pub(crate) fn start(node: &Arc<dyn Node>, links: &Arc<Links>, elector: Elector) -> Self {
         let (events, arrived) = mpsc::unbounded_channel();
         let driver = Driver {
-            server: Arc::clone(server),
+            node: Arc::clone(node),
             links: Arc::clone(links),
             elector,
             fitness: Fitness::default(),
@@ -87,7 +87,7 @@ impl ElectorTask {
             joining: None,
             joined: None,
         };
-        server.spawn(driver.run(arrived, links.take_calls()));
+        node.spawn(driver.run(arrived, links.take_calls()));
         Self(events)
     }
 
@@ -128,7 +128,7 @@ fn gather(shared: &Shared, fitness: &mut Fitness, is_leaving: bool) -> Facts {
 }
 
 struct Driver {
-    server: Arc<Server>,
+    node: Arc<dyn Node>,
     links: Arc<Links>,
     elector: Elector,
     fitness: Fitness,
@@ -147,7 +147,7 @@ impl Driver {
         mut events: mpsc::UnboundedReceiver<Event>,
         mut calls: mpsc::Receiver<IncomingCall>,
     ) {
-        let instance = Arc::clone(&self.server.instance);
+        let instance = Arc::clone(self.node.instance());
         loop {
             self.step();
             tokio::select! {
@@ -185,7 +185,7 @@ impl Driver {
             }
         }
         let report = self.elector.report();
-        *self.server.instance.elections.report.lock() = report;
+        *self.node.instance().elections.report.lock() = report;
         if matches!(self.presence, Presence::HandingOver { .. }) && !self.is_needed(&facts) {
             self.presence = Presence::Leaving;
         }
@@ -193,7 +193,7 @@ impl Driver {
 
     /// Whether a successor needs this instance: for its ballot, and then for its records.
     fn is_needed(&self, facts: &Facts) -> bool {
-        let instance = &self.server.instance;
+        let instance = self.node.instance();
         let quorum = &instance.quorum;
         if !quorum.is_bound() {
             return false;
@@ -224,24 +224,24 @@ impl Driver {
     }
 
     fn answer(&mut self, call: IncomingCall) {
-        let server = Arc::clone(&self.server);
+        let node = Arc::clone(&self.node);
         match call.request::<Request>() {
             Some(Request::Notice(notice)) if notice.id == call.from => {
                 let facts = self.facts();
                 call.reply(&self.elector.answer(&facts, *notice));
             }
             Some(Request::Priority) => {
-                let priority = server.instance.config.read().replica_priority;
+                let priority = node.instance().config.read().replica_priority;
                 call.reply(&priority);
             }
             Some(Request::Seal(term)) => self.answer_later(async move {
                 // Only instances of this group can call.
-                let ballot = cast_ballot(&server, term, &call.from, ServerId::NONE).await;
+                let ballot = cast_ballot(&node, term, &call.from, ServerId::NONE).await;
                 let reply: SealReply = ballot.map_err(|error| error.to_string());
                 call.reply(&reply);
             }),
             Some(Request::Adopt(charter)) => self.answer_later(async move {
-                let stored = block_in_place(|| server.instance.quorum.adopt(&charter));
+                let stored = block_in_place(|| node.instance().quorum.adopt(&charter));
                 call.reply(&stored.is_ok());
             }),
             Some(Request::Notice(_)) | None => {
@@ -253,7 +253,7 @@ impl Driver {
     /// Runs an answer that needs the disk. If too many wait already, the call fails.
     fn answer_later(&self, answer: impl Future<Output = ()> + Send + 'static) {
         if let Ok(permit) = Arc::clone(&self.storing_calls).try_acquire_owned() {
-            self.server.spawn(async move {
+            self.node.spawn(async move {
                 answer.await;
                 drop(permit);
             });
@@ -262,7 +262,7 @@ impl Driver {
 
     fn carry_out(&self, order: impl Future<Output = Event> + Send + 'static) {
         let events = self.events.clone();
-        self.server
+        self.node
             .spawn(async move { drop(events.send(order.await)) });
     }
 
@@ -281,7 +281,7 @@ impl Driver {
     }
 
     fn store(&self, chore: Chore) {
-        let instance = Arc::clone(&self.server.instance);
+        let instance = Arc::clone(self.node.instance());
         self.carry_out(async move {
             let outcome = block_in_place(|| {
                 let file = instance.file.elector_memory();
@@ -300,16 +300,16 @@ impl Driver {
     }
 
     fn stand(&self, nomination: Nomination<InstanceId>) {
-        let server = Arc::clone(&self.server);
+        let node = Arc::clone(&self.node);
         let links = Arc::clone(&self.links);
         self.carry_out(async move {
-            let elections = &server.instance.elections;
+            let elections = &node.instance().elections;
             // The pre-votes would be outdated after another promotion.
-            let Ok(turn) = server.instance.promoting.try_lock() else {
+            let Ok(turn) = node.instance().promoting.try_lock() else {
                 return Event::Stood { has_won: false };
             };
             elections.stood.fetch_add(1, Ordering::Relaxed);
-            let outcome = promote(&server, &links, &turn, nomination, COLLECT_TIMEOUT).await;
+            let outcome = promote(&node, &links, &turn, nomination, COLLECT_TIMEOUT).await;
             if let Err(error) = &outcome {
                 tracing::info!(%error, "election lost");
             } else {
@@ -322,7 +322,7 @@ impl Driver {
     }
 
     fn follow(&mut self, leader: &InstanceId, term: Term) {
-        let instance = &self.server.instance;
+        let instance = self.node.instance();
         let Some(address) = instance.neighbours.address_of(leader) else {
             tracing::debug!(%leader, "the address of the primary is unknown");
             return;
@@ -333,10 +333,10 @@ impl Driver {
             return;
         }
         self.joining = Some(term);
-        let server = Arc::clone(&self.server);
+        let node = Arc::clone(&self.node);
         let links = Arc::clone(&self.links);
         self.carry_out(async move {
-            join(&server, &links, term, address).await;
+            join(&node, &links, term, address).await;
             Event::Followed(term)
         });
     }
@@ -350,14 +350,11 @@ fn is_following(instance: &Instance, term: Term, address: &Address) -> bool {
 }
 
 /// Makes this instance a replica of the leader of a term.
-async fn join(server: &Arc<Server>, links: &Links, term: Term, address: Address) {
-    let instance = &server.instance;
+async fn join(node: &Arc<dyn Node>, links: &Links, term: Term, address: Address) {
+    let instance = node.instance();
     let _leaving = match instance.quorum.leading() {
         Some(led) if led >= term => return,
-        Some(_) => Some((
-            instance.elections.begin_promotion(),
-            step_down(server).await,
-        )),
+        Some(_) => Some((instance.elections.begin_promotion(), step_down(node).await)),
         None => None,
     };
     if let Err(error) = block_in_place(|| links.follow(term.epoch, address))

@@ -8,7 +8,7 @@
 use super::promotion::{COLLECT_TIMEOUT, PromotionError, promote};
 use super::request::ASK_TIMEOUT;
 use crate::replication::Links;
-use crate::state::server::Server;
+use crate::replication::Node;
 use std::sync::Arc;
 use tandem_instance::caller::{ask_status, call};
 use tandem_instance::identity::Target;
@@ -50,11 +50,11 @@ fn has_voted(status: &InstanceStatus) -> bool {
 
 impl Roll {
     /// Asks all listed instances, including this one.
-    pub(crate) async fn call(server: &Server) -> Self {
-        let listed = server.instance.config.read().sync_voters.clone();
+    pub(crate) async fn call(node: &dyn Node) -> Self {
+        let listed = node.instance().config.read().sync_voters.clone();
         let mut asked = JoinSet::new();
         for (at, target) in listed.into_iter().enumerate() {
-            let instance = Arc::clone(&server.instance);
+            let instance = Arc::clone(node.instance());
             asked.spawn(async move {
                 let status = ask_status(&instance, &target, ASK_TIMEOUT).await;
                 (at, target, status.filter(|it| it.can_vote))
@@ -195,13 +195,13 @@ impl Roll {
     /// Promotes this instance, and points the others at it. Nothing changes unless a majority has answered.
     pub(crate) async fn promote(
         &self,
-        server: &Arc<Server>,
+        node: &Arc<dyn Node>,
         links: &Links,
         turn: &MutexGuard<'_, ()>,
         epoch: Epoch,
         initiative: Initiative,
     ) -> Result<u64, PromotionError> {
-        let own_id = server.instance.meta().instance_id;
+        let own_id = node.instance().meta().instance_id;
         let Some((_, own)) = self.answers().find(|(_, it)| it.instance_id == own_id) else {
             let text = "no address in sync-voters leads to this instance; list it there";
             return Err(Defeat::NoMajority(text.to_owned()).into());
@@ -220,7 +220,7 @@ impl Roll {
             .find(|(_, it)| it.writable)
             .map(|(target, _)| target.clone());
         let from = others().map(|(target, _)| target.clone());
-        let former = server.instance.quorum.former_voters();
+        let former = node.instance().quorum.former_voters();
         let mut authority = Authority::Appointment;
         if initiative == Initiative::Administrator && self.has_outlived_charter() {
             tracing::warn!(
@@ -239,15 +239,15 @@ impl Roll {
                 .collect(),
             first,
         };
-        let records = promote(server, links, turn, nomination, COLLECT_TIMEOUT).await?;
-        self.repoint_others(server, epoch).await;
+        let records = promote(node, links, turn, nomination, COLLECT_TIMEOUT).await?;
+        self.repoint_others(&**node, epoch).await;
         Ok(records)
     }
 
     /// Sends `TANDEM FOLLOW` to the listed instances that do not replicate from this one yet. Empty directories and
     /// earlier releases do not find their leader by themselves.
-    pub(super) async fn repoint_others(&self, server: &Server, epoch: Epoch) {
-        let own_id = server.instance.meta().instance_id;
+    pub(super) async fn repoint_others(&self, node: &dyn Node, epoch: Epoch) {
+        let own_id = node.instance().meta().instance_id;
         let Some(primary) = self.address_of(&own_id) else {
             return;
         };
@@ -272,11 +272,8 @@ impl Roll {
                     .charter()
                     .is_some_and(|it| it.is_binding() && it.leader == own_id);
             if status.instance_id != own_id && is_free && !is_joining && !follows(status) {
-                let (instance, target, command) = (
-                    Arc::clone(&server.instance),
-                    target.clone(),
-                    command.clone(),
-                );
+                let (instance, target, command) =
+                    (Arc::clone(node.instance()), target.clone(), command.clone());
                 asked.spawn(async move { call(&instance, &target, &command, ASK_TIMEOUT).await });
             }
         }
@@ -291,7 +288,7 @@ impl Roll {
     /// Updates appointed voters with the instance ids that answer at the listed addresses.
     pub(super) fn seat_newcomers(
         &self,
-        server: &Server,
+        node: &dyn Node,
         term: Term,
         voters: &Voters,
     ) -> Result<(), QuorumError> {
@@ -319,7 +316,7 @@ impl Roll {
             current: seats,
             earlier: voters.earlier.clone(),
         };
-        let instance = &server.instance;
+        let instance = node.instance();
         block_in_place(|| {
             instance
                 .quorum

@@ -5,7 +5,7 @@ use super::charter::steer;
 use super::listed::Roll;
 use super::request::{Request, ask_all};
 use crate::replication::Links;
-use crate::state::server::Server;
+use crate::replication::Node;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -39,8 +39,8 @@ struct Census {
 }
 
 /// Runs until the server stops.
-pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
-    let instance = &*server.instance;
+pub(crate) async fn run(node: Arc<dyn Node>, links: Arc<Links>) {
+    let instance = &**node.instance();
     let warnings = LogLimiter::new();
     let mut census = Census::default();
     loop {
@@ -52,7 +52,7 @@ pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
                     ..Census::default()
                 };
             }
-            let reviewed = census.review(&server, &links).await;
+            let reviewed = census.review(&*node, &links).await;
             let steered = block_in_place(|| steer(instance));
             if let Err(error) = reviewed.and(steered)
                 && let Some(omitted) = warnings.admit()
@@ -66,8 +66,8 @@ pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
 
 impl Census {
     /// Compares the group with the configuration. The client ports are asked only while something is amiss.
-    async fn review(&mut self, server: &Server, links: &Arc<Links>) -> Result<(), QuorumError> {
-        let instance = &*server.instance;
+    async fn review(&mut self, node: &dyn Node, links: &Arc<Links>) -> Result<(), QuorumError> {
+        let instance = &**node.instance();
         let listed = instance.config.read().sync_voters.len();
         if listed == 0 {
             return Ok(());
@@ -81,12 +81,11 @@ impl Census {
         let is_amiss = !are_in_sync || lacks_priorities || !self.roll.shows(current);
         let is_due = self.begin_round(is_amiss, uptime_ms());
         if is_amiss && is_due {
-            self.roll = Roll::call(server).await;
+            self.roll = Roll::call(node).await;
             if !instance.quorum.is_bound() {
-                self.roll
-                    .seat_newcomers(server, self.term, &leader.voters)?;
+                self.roll.seat_newcomers(node, self.term, &leader.voters)?;
             }
-            self.roll.repoint_others(server, self.term.epoch).await;
+            self.roll.repoint_others(node, self.term.epoch).await;
         }
         let cluster_id = instance.meta().cluster_id;
         if listed < ELECTORS_MIN || self.roll.has_earlier_release(&cluster_id) {

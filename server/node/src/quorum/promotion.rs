@@ -3,7 +3,7 @@
 use super::request::{Request, SealReply};
 use super::step_down::{Leaving, step_down};
 use crate::replication::Links;
-use crate::state::server::Server;
+use crate::replication::Node;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -59,37 +59,35 @@ impl Voter {
     }
 
     /// Asks the voter for its ballot.
-    async fn ask(&self, server: &Server, term: Term) -> Answer {
+    async fn ask(&self, node: &dyn Node, term: Term) -> Answer {
         match self {
-            Self::At(target) => {
-                ask_by_command(server, Caller::new(target.clone(), None), term).await
-            }
+            Self::At(target) => ask_by_command(node, Caller::new(target.clone(), None), term).await,
             Self::Remembered(id, target) => {
                 let mut caller = Caller::new(target.clone(), None);
-                match caller.status(&server.instance, BALLOT_TIMEOUT).await {
+                match caller.status(node.instance(), BALLOT_TIMEOUT).await {
                     Ok(Some(status)) if status.instance_id == *id => {
-                        ask_by_command(server, caller, term).await
+                        ask_by_command(node, caller, term).await
                     }
                     _ => Answer::Silent,
                 }
             }
-            Self::Known(id) => ask_by_call(server, id, term).await,
+            Self::Known(id) => ask_by_call(node, id, term).await,
         }
     }
 }
 
 /// Promises a term to another instance, and gives up the role of primary for it. `theirs` is its server id.
 pub(crate) async fn cast_ballot(
-    server: &Arc<Server>,
+    node: &Arc<dyn Node>,
     term: Term,
     candidate: &InstanceId,
     theirs: ServerId,
 ) -> Result<Ballot, PromotionError> {
-    let own = server.instance.meta().server_id;
+    let own = node.instance().meta().server_id;
     if theirs != own && theirs != ServerId::NONE && own != ServerId::NONE {
         return Err(PromotionError::OtherGroup { theirs, own });
     }
-    Ok(seal(server, term, candidate).await?.0)
+    Ok(seal(node, term, candidate).await?.0)
 }
 
 fn wait_for_disk<T>(instance: &Instance, store: impl FnOnce() -> T) -> T {
@@ -97,30 +95,28 @@ fn wait_for_disk<T>(instance: &Instance, store: impl FnOnce() -> T) -> T {
 }
 
 async fn seal(
-    server: &Arc<Server>,
+    node: &Arc<dyn Node>,
     term: Term,
     candidate: &InstanceId,
 ) -> Result<(Ballot, Option<Leaving>), PromotionError> {
-    let instance = &*server.instance;
+    let instance = &**node.instance();
     let promise = instance.role.check_seal(instance, term, candidate)?;
     let _promoting = promise
         .needs_step_down()
         .then(|| instance.elections.begin_promotion());
     let mut leaving = None;
     if promise.needs_step_down() {
-        leaving = Some(step_down(server).await);
+        leaving = Some(step_down(node).await);
     }
     let ballot = wait_for_disk(instance, || {
         instance.role.seal(instance, promise, uptime_ms())
     })?;
-    let run = server
-        .links()
-        .map_or(0, |links| links.shared.endpoint.run());
+    let run = node.links().map_or(0, |links| links.shared.endpoint.run());
     Ok((Ballot { run, ..ballot }, leaving))
 }
 
-async fn ask_by_call(server: &Server, id: &InstanceId, term: Term) -> Answer {
-    let Some(links) = server.links() else {
+async fn ask_by_call(node: &dyn Node, id: &InstanceId, term: Term) -> Answer {
+    let Some(links) = node.links() else {
         return Answer::Silent;
     };
     let request = Request::Seal(term);
@@ -140,15 +136,15 @@ async fn ask_by_call(server: &Server, id: &InstanceId, term: Term) -> Answer {
     }
 }
 
-async fn ask_by_command(server: &Server, mut caller: Caller, term: Term) -> Answer {
-    let meta = server.instance.meta();
+async fn ask_by_command(node: &dyn Node, mut caller: Caller, term: Term) -> Answer {
+    let meta = node.instance().meta();
     let command = AdminCommand::Quorum(QuorumCommand::Seal {
         term,
         candidate: meta.instance_id,
         server_id: meta.server_id,
     });
     let reply = caller
-        .call(&server.instance, &command.to_args(), BALLOT_TIMEOUT)
+        .call(node.instance(), &command.to_args(), BALLOT_TIMEOUT)
         .await;
     let reply = match reply {
         Ok(reply) => reply,
@@ -172,13 +168,13 @@ async fn ask_by_command(server: &Server, mut caller: Caller, term: Term) -> Answ
 /// Under a binding charter, it waits at least as long as in an election. The old leader is sealed by then, so giving up
 /// sooner would only start an election, which takes another epoch and needs the same records.
 pub(crate) async fn promote(
-    server: &Arc<Server>,
+    node: &Arc<dyn Node>,
     links: &Links,
     _turn: &MutexGuard<'_, ()>,
     nomination: Nomination<impl Into<Voter>>,
     mut timeout: Duration,
 ) -> Result<u64, PromotionError> {
-    if server.instance.quorum.is_bound() {
+    if node.instance().quorum.is_bound() {
         timeout = timeout.max(COLLECT_TIMEOUT);
     }
     let nomination = Nomination {
@@ -188,17 +184,17 @@ pub(crate) async fn promote(
         first: nomination.first.map(Into::into),
         from: nomination.from.into_iter().map(Into::into).collect(),
     };
-    let _promoting = server.instance.elections.begin_promotion();
-    Box::pin(stand(server, links, nomination, timeout)).await
+    let _promoting = node.instance().elections.begin_promotion();
+    Box::pin(stand(node, links, nomination, timeout)).await
 }
 
 async fn stand(
-    server: &Arc<Server>,
+    node: &Arc<dyn Node>,
     links: &Links,
     nomination: Nomination<Voter>,
     timeout: Duration,
 ) -> Result<u64, PromotionError> {
-    let instance = &*server.instance;
+    let instance = &**node.instance();
     let role = &instance.role;
     let Some((mut candidacy, mut action)) = role.stand(instance, nomination)? else {
         return Ok(0);
@@ -214,10 +210,10 @@ async fn stand(
         let event = match action {
             Action::Ask(voters) => {
                 for voter in voters {
-                    let server = Arc::clone(server);
+                    let node = Arc::clone(node);
                     let sender = sender.clone();
                     tokio::spawn(boxed(async move {
-                        let answer = voter.ask(&server, term).await;
+                        let answer = voter.ask(&*node, term).await;
                         drop(sender.send((voter, answer)));
                     }));
                 }
@@ -233,7 +229,7 @@ async fn stand(
             }
             Action::Seal => {
                 let own;
-                (own, _leaving) = seal(server, term, &own_id).await?;
+                (own, _leaving) = seal(node, term, &own_id).await?;
                 Some(Event::Sealed(own))
             }
             Action::Collect(voters) => {
@@ -262,23 +258,23 @@ async fn stand(
     instance.elections.is_barred.store(false, Ordering::SeqCst);
     links.close_replicas("the primary has changed");
     tracing::info!(%term, records, "promoted, waiting for a majority");
-    server.spawn(open_when_established(Arc::clone(server), term));
+    node.spawn(open_when_established(Arc::clone(node), term));
     Ok(records)
 }
 
-async fn open_when_established(server: Arc<Server>, term: Term) {
-    let instance = &server.instance;
+async fn open_when_established(node: Arc<dyn Node>, term: Term) {
+    let instance = node.instance();
     let quorum = &instance.quorum;
     let is_decided = || quorum.is_established() || quorum.leading() != Some(term);
     instance.logs.readable.until(is_decided).await;
     // The changes of users that waited in the previous term are committed now.
-    if let Err(error) = block_in_place(|| server.frontend.users.load_stored(instance)) {
+    if let Err(error) = block_in_place(|| node.load_users()) {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(error, "failed to load users");
     }
     if wait_for_disk(instance, || instance.role.open(&**instance, term)) {
         tracing::info!(%term, "a majority follows, accepting writes");
-        server.wake_workers();
+        node.wake_workers();
         instance.elections.news.notify_one();
         // Wakes the tasks that follow the term: routing, cards, Sentinel and the cluster topology.
         instance.bump();

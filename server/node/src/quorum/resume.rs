@@ -4,7 +4,7 @@
 use super::listed::{Initiative, Roll};
 use super::promotion::{COLLECT_TIMEOUT, PromotionError, Voter, promote};
 use crate::replication::Links;
-use crate::state::server::Server;
+use crate::replication::Node;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_config::BootRole;
@@ -19,13 +19,13 @@ use tokio::time::sleep;
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// Runs until the server stops.
-pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
-    let instance = &server.instance;
+pub(crate) async fn run(node: Arc<dyn Node>, links: Arc<Links>) {
+    let instance = node.instance();
     let warnings = LogLimiter::new();
     loop {
         if instance.quorum.leading().is_none()
             && !instance.quorum.is_bound()
-            && let Err(error) = resume(&server, &links).await
+            && let Err(error) = resume(&node, &links).await
             && let Some(omitted) = warnings.admit()
         {
             tracing::warn!(%error, omitted, "not the primary of a majority yet");
@@ -35,8 +35,8 @@ pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
 }
 
 /// Promotes an instance that was the primary before a restart, or the first leader of a new group.
-async fn resume(server: &Arc<Server>, links: &Links) -> Result<(), PromotionError> {
-    let instance = &*server.instance;
+async fn resume(node: &Arc<dyn Node>, links: &Links) -> Result<(), PromotionError> {
+    let instance = &**node.instance();
     let turn = &instance.promoting.lock().await;
     let meta = instance.meta();
     let may_found = {
@@ -46,11 +46,11 @@ async fn resume(server: &Arc<Server>, links: &Links) -> Result<(), PromotionErro
     let outcome = match instance.role.resumption(instance, may_found) {
         Resumption::Stay => return Ok(()),
         Resumption::Stand { epoch, .. } if instance.has_listed_voters() => {
-            let roll = Roll::call(server).await;
+            let roll = Roll::call(&**node).await;
             if roll.synced().epoch > epoch {
-                return give_up(server);
+                return give_up(&**node);
             }
-            roll.promote(server, links, turn, epoch, Initiative::Server)
+            roll.promote(node, links, turn, epoch, Initiative::Server)
                 .await
         }
         Resumption::Stand { epoch, voters } => {
@@ -66,30 +66,30 @@ async fn resume(server: &Arc<Server>, links: &Links) -> Result<(), PromotionErro
                 first: None,
                 from,
             };
-            promote(server, links, turn, nomination, COLLECT_TIMEOUT).await
+            promote(node, links, turn, nomination, COLLECT_TIMEOUT).await
         }
         Resumption::Found => {
-            let roll = Roll::call(server).await;
+            let roll = Roll::call(&**node).await;
             if roll.synced() > Term::default() || roll.has_epoch_above(meta.epoch) {
-                return give_up(server);
+                return give_up(&**node);
             }
             if !roll.is_founder(&meta.instance_id) {
                 return Ok(());
             }
-            roll.promote(server, links, turn, roll.next_epoch(), Initiative::Server)
+            roll.promote(node, links, turn, roll.next_epoch(), Initiative::Server)
                 .await
         }
-        Resumption::GiveUp => return give_up(server),
+        Resumption::GiveUp => return give_up(&**node),
     };
     match outcome {
-        Err(error) if error.is_superseded() => give_up(server),
+        Err(error) if error.is_superseded() => give_up(&**node),
         outcome => outcome.map(drop),
     }
 }
 
 /// Gives up the stored role of primary, so that the instance waits to be assigned a role.
-fn give_up(server: &Server) -> Result<(), PromotionError> {
-    let instance = &*server.instance;
+fn give_up(node: &dyn Node) -> Result<(), PromotionError> {
+    let instance = &**node.instance();
     if instance.role.is_primary() {
         tracing::warn!("another instance was promoted meanwhile, giving up the role of primary");
         let stored = block_in_place(|| instance.role.give_up(instance));

@@ -8,7 +8,6 @@ use super::queue::Queue;
 use super::seen_messages::Name;
 use super::shared::Shared;
 use super::upstream::Upstream;
-use crate::notify::unblock::serve_received;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::io;
@@ -78,7 +77,7 @@ impl Host for Applier {
     }
 
     fn crew(&self) -> Option<&Crew> {
-        if self.shared.frontend.notifier.needs_previous_kinds() {
+        if self.shared.clients.needs_previous_kinds() {
             return None;
         }
         self.crew.as_ref()
@@ -90,19 +89,17 @@ impl Host for Applier {
     }
 
     fn previous_kinds(&self, database: &Database, record: &[u8]) -> PreviousKinds {
-        let now = || self.shared.instance.clock.present().now;
-        self.shared
-            .frontend
-            .notifier
-            .previous_kinds(database, record, now)
+        let shared = &self.shared;
+        shared
+            .clients
+            .previous_kinds(&shared.instance, database, record)
     }
 
     fn applied(&self, database: u32, record: &[u8], previous: &PreviousKinds) {
         if self.shared.instance.shards.shows(database) {
             self.shared
-                .frontend
-                .notifier
-                .received(database, record, previous);
+                .clients
+                .publish_events(database, record, previous);
         }
     }
 
@@ -326,7 +323,9 @@ impl Applier {
     /// Serves clients that are blocked on received keys.
     fn serve_waiting(&self, number: u32) -> Result<(), ReceiveError> {
         if let Some(database) = self.store().get(number) {
-            serve_received(&self.shared.instance, &self.shared.frontend, database)?;
+            self.shared
+                .clients
+                .serve_blocked(&self.shared.instance, database)?;
         }
         Ok(())
     }
@@ -338,8 +337,7 @@ impl Applier {
             return;
         }
         if (topic, channel) != (Topic::ShardChannel, USES_CHANNEL) {
-            let pubsub = &self.shared.frontend.pubsub;
-            pubsub.publish(topic, channel, payload);
+            self.shared.clients.deliver(topic, channel, payload);
         } else if payload.is_empty() {
             self.shared.instance.keep_data();
         } else if let Some(used) = self.store().get(database) {

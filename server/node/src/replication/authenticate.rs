@@ -68,7 +68,7 @@ pub(super) async fn accept_hello(
         if let Err(HandshakeError::Refused(refusal)) = &introduced
             && refusal.code == RefuseCode::Auth
         {
-            sleep(shared.frontend.failures.note(address, "link")).await;
+            sleep(shared.clients.note_failed_login(address)).await;
         }
         introduced
     };

@@ -1,11 +1,11 @@
 //! The links of an instance, as the rest of the server uses them.
 
+use super::client_state::ClientState;
 use super::downstream::Downstream;
 use super::handover::{self, Collected};
 use super::shared::Shared;
 use super::upstream::Upstream;
 use super::{accept, dialer, earlier, publish, repair, search, wire};
-use crate::notify::Frontend;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -55,10 +55,10 @@ impl Links {
     /// the role requires. Must be called in a multi-threaded runtime, which then runs the links.
     pub fn start(
         instance: Arc<Instance>,
-        frontend: Arc<Frontend>,
+        clients: Arc<dyn ClientState>,
         addresses: &[(SocketAddr, bool)],
     ) -> io::Result<Arc<Self>> {
-        Self::start_with(Shared::new(instance, frontend), addresses)
+        Self::start_with(Shared::new(instance, clients), addresses)
     }
 
     /// Like [`start`](Self::start), for a caller that reads the state before any link changes it.

@@ -2,6 +2,7 @@
 
 use super::audit_progress::Audits;
 use super::call_state::CallState;
+use super::client_state::ClientState;
 use super::clones::Runs;
 use super::downstream::Downstream;
 use super::outbox::Waiting;
@@ -11,7 +12,6 @@ use super::upstream::{Request, Upstream};
 use super::voter_links::VoterLinks;
 use super::wire::WireError;
 use super::{reservations, scan};
-use crate::notify::Frontend;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ use tokio::sync::Notify;
 
 pub(crate) struct Shared {
     pub(crate) instance: Arc<Instance>,
-    pub(crate) frontend: Arc<Frontend>,
+    pub(crate) clients: Arc<dyn ClientState>,
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) receivers: Mutex<Vec<Arc<Downstream>>, order::Receivers>,
@@ -110,7 +110,7 @@ pub(crate) struct Settings {
 pub(crate) const PING_PERIOD: Duration = Duration::from_secs(1);
 
 impl Shared {
-    pub(crate) fn new(instance: Arc<Instance>, frontend: Arc<Frontend>) -> Self {
+    pub(crate) fn new(instance: Arc<Instance>, clients: Arc<dyn ClientState>) -> Self {
         let reservations = reservations::load(&instance);
         let full_resyncs_max = instance.config.read().max_rsync_parallel_num as usize;
         let mut endpoint = Endpoint::new(random_u64(), reservations, full_resyncs_max);
@@ -128,7 +128,7 @@ impl Shared {
         Self {
             upgrade,
             instance,
-            frontend,
+            clients,
             endpoint: Arc::new(endpoint),
             runtime: tokio::runtime::Handle::current(),
             receivers: Mutex::default(),
@@ -265,7 +265,7 @@ impl Shared {
     pub(super) fn load_system_state(&self) -> Result<(), StoreError> {
         let instance = &self.instance;
         instance.refresh_catalog()?;
-        self.frontend.users.load_stored(instance)
+        self.clients.load_users(instance)
     }
 
     /// Stops accepting writes permanently, because this volume or another one is a clone.

@@ -20,7 +20,7 @@ use crate::notify::Frontend;
 use crate::notify::monitor::Monitors;
 use crate::notify::relay::Relay;
 use crate::notify::tracking::Tracker;
-use crate::replication::{Links, heartbeats};
+use crate::replication::{Links, Node, heartbeats};
 use crate::state::eviction::EvictionState;
 use crate::state::read_slots::ReadSlots;
 use crate::stats::Stats;
@@ -241,6 +241,11 @@ impl Server {
     /// Returns the idle time after which clients are disconnected; zero for never.
     pub fn idle_timeout(&self) -> Duration {
         Duration::from_secs(self.tuning.idle_timeout_s.load(Ordering::Relaxed))
+    }
+
+    /// Returns the server as replication sees it.
+    pub(crate) fn as_node(self: &Arc<Self>) -> Arc<dyn Node> {
+        Arc::<Self>::clone(self)
     }
 
     /// Runs a background task.

@@ -138,7 +138,7 @@ impl Node {
         let frontend = Arc::<Frontend>::default();
         let links = Links::start(
             Arc::clone(&instance),
-            Arc::clone(&frontend),
+            Arc::<Frontend>::clone(&frontend),
             &[(address, false)],
         )
         .expect("listens");

@@ -1,0 +1,42 @@
+//! What links need of the users, subscriptions and blocked clients of their instance.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_instance::Instance;
+use tandem_instance::base::publication::Topic;
+use tandem_link::PreviousKinds;
+use tandem_store::{Database, StoreError};
+
+/// The state of clients that a link affects. A received record can change a user, publish an event or unblock a client.
+pub trait ClientState: Send + Sync {
+    /// Applies the users in the system database.
+    fn load_users(&self, instance: &Instance) -> Result<(), StoreError>;
+
+    /// Counts a failed login on the link port. Returns the time by which to delay the refusal.
+    fn note_failed_login(&self, from: SocketAddr) -> Duration;
+
+    /// Whether keyspace events depend on the types that keys had before a record.
+    fn needs_previous_kinds(&self) -> bool;
+
+    /// Returns those types, before the record is applied.
+    fn previous_kinds(
+        &self,
+        instance: &Instance,
+        database: &Database,
+        record: &[u8],
+    ) -> PreviousKinds;
+
+    /// Publishes the keyspace events of a record that was applied.
+    fn publish_events(&self, database: u32, record: &[u8], previous: &PreviousKinds);
+
+    /// Serves the clients that are blocked on keys which have received content.
+    fn serve_blocked(
+        &self,
+        instance: &Instance,
+        database: &Arc<Database>,
+    ) -> Result<(), StoreError>;
+
+    /// Delivers a message that was published on another instance.
+    fn deliver(&self, topic: Topic, channel: &[u8], payload: &[u8]);
+}
