@@ -4,11 +4,8 @@
 //! auth          users, failed logins
 //! stats         counters, slow log, latency
 //! notify        pub/sub, keyspace events, tracking, MONITOR, blocked clients
-//! replication   links to other instances
-//! duplication   the gateway to other clusters
 //! feed          snapshots and writes for Redis servers that follow this one
 //! state         shared state: server, sessions, turns, scripts
-//! quorum        promotions in quorum mode
 //! moves         partitions that arrive from other shards, and leave for them; shared definitions
 //! import        replication from Redis, and RDB files
 //! report        INFO, TANDEM STATUS, metrics and probes
@@ -27,7 +24,6 @@
 
 pub mod auth;
 pub mod commands;
-mod duplication;
 mod feed;
 pub mod import;
 pub mod maintenance;
@@ -35,8 +31,6 @@ mod moves;
 pub mod net;
 pub mod notify;
 pub mod process;
-mod quorum;
-pub mod replication;
 pub mod report;
 mod sentinel;
 pub mod state;

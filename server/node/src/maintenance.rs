@@ -1,5 +1,4 @@
-//! Background tasks: unloading, eviction, checkpoints, compaction, purging, expiry, heartbeats, the scrub and checks
-//! of the role.
+//! Background tasks: unloading, eviction, checkpoints, compaction, purging, expiry, heartbeats and the scrub.
 
 mod cache;
 pub(crate) mod compaction;
@@ -8,8 +7,6 @@ pub mod log_space;
 mod manual_compaction;
 mod pacing;
 pub(crate) mod returning;
-pub(crate) mod role_check;
-pub(crate) mod rw_route;
 pub(crate) mod save_conflicts;
 pub(crate) mod schedule;
 pub(crate) mod scrub;

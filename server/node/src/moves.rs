@@ -17,22 +17,20 @@ pub(crate) mod leave;
 mod room;
 pub(crate) mod sharing;
 
-use crate::replication::shared::Shared;
 use crate::state::pause_guard::COMMANDS_TIMEOUT;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_config::deployment;
-use tandem_instance::base::machine::{now, wall_ms};
+use tandem_instance::base::machine::wall_ms;
 use tandem_instance::base::random::random_u64;
 use tandem_instance::base::tasks::Tasks;
-use tandem_link::shards::{self, Group, Layout, Member, OnChange, Shards, discard};
-use tandem_link::{Endpoint, Now};
-use tandem_merge::{Origin, Stamp};
+use tandem_link::shards::{self, Layout, OnChange, discard};
+use tandem_merge::Origin;
 use tandem_proto::Address;
 use tandem_proto::shards::{ArrivalPhase, Move, ShardStatus};
-use tandem_proto::status::LinkKind;
-use tandem_store::{Database, Lsn, Place, Store, StoreError};
+use tandem_replication::state::shared::Shared;
+use tandem_store::{Database, Place, StoreError};
 use tokio::task::block_in_place;
 
 /// Interval at which the marks are read while clients wait for a partition.
@@ -46,60 +44,6 @@ const FIRST_MAP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Average interval at which copies of partitions that have left are removed. It varies, because a replica reconnects
 /// afterwards, and a quorum would pause if all did so at once.
 const DISCARD_PERIOD_MS: u64 = 500;
-
-impl Member for Shared {
-    fn shards(&self) -> &Shards {
-        &self.instance.shards
-    }
-
-    fn store(&self) -> &Store {
-        &self.instance.store
-    }
-
-    fn endpoint(&self) -> &Endpoint {
-        &self.endpoint
-    }
-
-    fn is_master(&self) -> bool {
-        self.instance.is_writable()
-    }
-
-    fn group(&self) -> Group {
-        let linked = [LinkKind::Replica, LinkKind::Peer].map(|kind| self.present(kind));
-        let meta = self.instance.meta();
-        let replicas = meta
-            .siblings
-            .iter()
-            .map(|it| (it.instance_id.clone(), it.name()));
-        Group {
-            server_id: meta.server_id,
-            masters: meta.groups(),
-            replicas: replicas.collect(),
-            linked: linked.concat(),
-        }
-    }
-
-    fn now(&self) -> Now {
-        now()
-    }
-
-    fn stamp(&self) -> Stamp {
-        self.instance.clock.now()
-    }
-
-    fn announce(&self) {
-        self.instance.announce_log();
-        self.instance.logs.announce_durable();
-    }
-
-    fn request_sync(&self, database: u32, lsn: Lsn) {
-        self.request_syncs(&[(database, lsn)]);
-    }
-
-    fn refresh(&self) -> Result<(), StoreError> {
-        self.instance.refresh_shards()
-    }
-}
 
 /// Carries out the moves of the map until the runtime stops.
 pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {

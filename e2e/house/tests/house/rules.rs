@@ -65,8 +65,22 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     (
+        "tandem-replication",
+        &[
+            "tandem-client",
+            "tandem-proto",
+            "tandem-config",
+            "tandem-merge",
+            "tandem-link",
+            "tandem-lock",
+            "tandem-store",
+            "tandem-instance",
+        ],
+    ),
+    (
         "tandem-node",
         &[
+            "tandem-replication",
             "tandem-instance",
             "tandem-client",
             "tandem-proto",

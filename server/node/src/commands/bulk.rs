@@ -2,8 +2,6 @@
 
 use super::flow::Flow;
 use crate::notify::unblock::serve_received;
-use crate::replication::archive::{Piece, Reading};
-use crate::replication::backup::{Served, Transfer, Transient, database};
 use crate::state::functions;
 use crate::state::server::Server;
 use crate::state::session::Session;
@@ -18,6 +16,8 @@ use tandem_proto::admin::{ArchiveCommand, BulkCommand};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::{DIGEST_SLICES, SYSTEM_DATABASE};
 use tandem_proto::{Code, Refusal};
+use tandem_replication::backup::archive::{Piece, Reading};
+use tandem_replication::backup::session::{Served, Transfer, Transient, database};
 use tandem_store::Database;
 use tandem_store::hash::{SLICES, STRIPES};
 

@@ -2,7 +2,6 @@
 
 use super::flow::Flow;
 use super::store_errors::refuse;
-use crate::duplication::Gateway;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::str::FromStr;
@@ -14,6 +13,7 @@ use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::status::duplication::{
     ClusterStatus, DefinitionKind, Direction, DuplicationStatus, FailMode, Phase, Terms,
 };
+use tandem_replication::duplication::Gateway;
 
 const USAGE: [&str; 13] = [
     "CLUSTER name",

@@ -215,7 +215,7 @@ async fn wait_for_sync(
     deadline: Option<Instant>,
 ) -> bool {
     loop {
-        let holds = |links: &crate::replication::Links| links.replica_holds_all(instance_id);
+        let holds = |links: &tandem_replication::Links| links.replica_holds_all(instance_id);
         if server.links().is_some_and(|links| holds(links)) {
             return true;
         }

@@ -1,10 +1,6 @@
 //! `TANDEM QUORUM`, and the other commands that change the role of a quorum's instance.
 
 use super::flow::Flow;
-use crate::quorum::charter::steer;
-use crate::quorum::listed::{Initiative, Roll};
-use crate::quorum::promotion::{PromotionError, cast_ballot, promote};
-use crate::replication::Links;
 use crate::state::server::Server;
 use std::fmt::Display;
 use std::sync::Arc;
@@ -14,6 +10,10 @@ use tandem_link::quorum::Nomination;
 use tandem_proto::Epoch;
 use tandem_proto::admin::QuorumCommand;
 use tandem_proto::status::quorum::Authority;
+use tandem_replication::Links;
+use tandem_replication::quorum::charter::steer;
+use tandem_replication::quorum::listed::{Initiative, Roll};
+use tandem_replication::quorum::promotion::{PromotionError, cast_ballot, promote};
 use tokio::task::block_in_place;
 
 /// Reply to a command that would promote an instance behind the back of its operator.

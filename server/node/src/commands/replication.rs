@@ -5,7 +5,6 @@ use super::flow::Flow;
 use super::{duplication, failover, quorum};
 use crate::import::control::{Control, is_redis};
 use crate::import::error::ImportError;
-use crate::replication::Links;
 use crate::report::info;
 use crate::state::server::Server;
 use std::sync::Arc;
@@ -18,6 +17,7 @@ use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_proto::{Code, Refusal};
+use tandem_replication::Links;
 use tokio::task::block_in_place;
 
 /// Reply to a command that needs the links before they have started.

@@ -2,10 +2,7 @@
 
 use super::flow::{Flow, Successor};
 use super::pubsub::publish_in_group;
-use crate::duplication;
 use crate::moves::{self, announce, leave, sharing};
-use crate::replication::backup::Transfer;
-use crate::replication::shared::Shared;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use anyhow::{Result, bail, ensure};
@@ -16,6 +13,9 @@ use tandem_link::shards::map;
 use tandem_lock::{Mutex, order};
 use tandem_proto::admin::ShardsCommand;
 use tandem_proto::reply::{Protocol, Reply};
+use tandem_replication::backup::session::Transfer;
+use tandem_replication::duplication;
+use tandem_replication::state::shared::Shared;
 use tandem_store::SYSTEM;
 use tokio::task::block_in_place;
 

@@ -5,9 +5,6 @@ use super::replication::LINKS_NOT_UP;
 use super::{bulk, conflicts, journal, quorum, rw, shards};
 use crate::import::control::Control;
 use crate::import::error::ImportError;
-use crate::quorum::charter::dissolve;
-use crate::quorum::step_down::step_down;
-use crate::replication::{Links, removal};
 use crate::report::status::{full_status, status};
 use crate::state::server::Server;
 use crate::state::session::Session;
@@ -25,6 +22,10 @@ use tandem_proto::admin::{AdminCommand, Context, ImportCommand, ParseError, Peer
 use tandem_proto::reply::Reply;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::{Epoch, Refusal, ServerId};
+use tandem_replication::Links;
+use tandem_replication::links::removal;
+use tandem_replication::quorum::charter::dissolve;
+use tandem_replication::quorum::step_down::step_down;
 use tokio::task::block_in_place;
 
 /// Default timeout for collecting records before a promotion.

@@ -1,7 +1,6 @@
 //! Keeps clients from an instance that has just started, until it has the writes of the other sites.
 //! [`tandem_link::freshness::Return`] decides.
 
-use crate::replication::upstream::Upstream;
 use crate::state::server::Server;
 use std::io;
 use std::sync::Arc;
@@ -12,6 +11,7 @@ use tandem_instance::identity::{Filling, StoredRole};
 use tandem_link::freshness::{CURRENT_MS, Evidence, Need, Standing, Wait};
 use tandem_proto::Epoch;
 use tandem_proto::status::LinkKind;
+use tandem_replication::state::upstream::Upstream;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 

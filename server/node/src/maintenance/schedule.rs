@@ -3,7 +3,6 @@
 use super::log_space::Footprint;
 use super::manual_compaction::ManualCompaction;
 use super::{SweepResult, Sweeper, log_space, upkeep};
-use crate::replication::heartbeats;
 use crate::state::server::Server;
 use crate::stats::latency::LatencyEvent;
 use std::collections::BTreeSet;
@@ -17,6 +16,7 @@ use tandem_instance::identity::{StoredRole, Target};
 use tandem_link::quorum::Gate;
 use tandem_proto::ServerId;
 use tandem_proto::status::LinkKind;
+use tandem_replication::links::heartbeats;
 use tandem_store::database::Retention;
 use tandem_store::{Database, Lsn};
 

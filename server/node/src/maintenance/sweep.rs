@@ -9,7 +9,6 @@ mod replicas;
 
 use super::upkeep::checkpoint;
 use crate::notify::keyspace_events::Notifier;
-use crate::replication::Links;
 use absence::Absence;
 pub use pass::SweepResult;
 use pass::{ExpiryPass, ReplicaSilence};
@@ -21,6 +20,7 @@ use tandem_instance::Instance;
 use tandem_instance::base::memory;
 use tandem_merge::Origin;
 use tandem_proto::ServerId;
+use tandem_replication::Links;
 use tandem_store::Database;
 
 /// Intervals at which expired keys that could not be removed are checked again: the first applies after other members

@@ -3,7 +3,6 @@
 //! Each recipient has a task, so that a dead one delays no other. An announcement also shows the sender's address, so two
 //! shards find each other as long as one of them knows the other's address.
 
-use crate::replication::shared::Shared;
 use crate::state::server::Server;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,6 +16,7 @@ use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::Announcement;
 use tandem_proto::status::LinkKind;
 use tandem_proto::{Address, InstanceId};
+use tandem_replication::state::shared::Shared;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;

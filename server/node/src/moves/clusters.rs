@@ -3,8 +3,6 @@
 
 use super::definitions::{Definitions, KEYS, Kind};
 use super::sharing;
-use crate::duplication::Gateway;
-use crate::duplication::definitions::{BYTES_MAX, Local, to_text};
 use crate::state::server::Server;
 use anyhow::{Context as _, Result};
 use std::sync::Arc;
@@ -14,6 +12,8 @@ use tandem_acl::DEFAULT_USER;
 use tandem_proto::reply::{Protocol, encoded};
 use tandem_proto::status::duplication::DefinitionKind;
 use tandem_proto::value::decode;
+use tandem_replication::duplication::Gateway;
+use tandem_replication::duplication::definitions::{BYTES_MAX, Local, to_text};
 use tandem_script::digest;
 use tandem_store::SYSTEM;
 use tokio::task::block_in_place;

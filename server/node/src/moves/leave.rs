@@ -1,8 +1,5 @@
 //! The old shard's answers to the commands of the new one.
 
-use crate::replication::pieces::{PIECE_BYTES, PIECE_BYTES_MAX, SentPiece};
-use crate::replication::shared::Shared;
-use crate::replication::single::{self, Tunnel};
 use crate::state::server::Server;
 use anyhow::{Result, bail, ensure};
 use std::sync::{Arc, OnceLock};
@@ -13,6 +10,9 @@ use tandem_link::Hello;
 use tandem_link::shards::{MoveError, leave, require};
 use tandem_link::source::Receiver;
 use tandem_proto::shards::Move;
+use tandem_replication::pipe::pieces::{PIECE_BYTES, PIECE_BYTES_MAX, SentPiece};
+use tandem_replication::pipe::single::{self, Tunnel};
+use tandem_replication::state::shared::Shared;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;

@@ -1,6 +1,5 @@
 //! Checks that a partition fits into its new shard.
 
-use crate::replication::shared::Shared;
 use crate::state::eviction::totals;
 use anyhow::{Result, ensure};
 use std::time::Duration;
@@ -8,6 +7,7 @@ use tandem_instance::caller::ask_status;
 use tandem_link::shards::Member as _;
 use tandem_proto::Address;
 use tandem_proto::shards::Load;
+use tandem_replication::state::shared::Shared;
 use tandem_store::resync::spare_bytes;
 use tokio::task::block_in_place;
 

@@ -6,8 +6,6 @@
 use super::definitions::{Definitions, KEYS, Kind};
 use super::earlier;
 use crate::auth::hashes;
-use crate::replication::shared::Shared;
-use crate::replication::single::Tunnel;
 use crate::state::server::Server;
 use crate::state::sharing::{Applied, Fields, SHARED_SETTINGS};
 use anyhow::{Context as _, Result, anyhow, ensure};
@@ -23,6 +21,8 @@ use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::shards::Move;
 use tandem_proto::value::decode;
 use tandem_proto::{Address, Value};
+use tandem_replication::pipe::single::Tunnel;
+use tandem_replication::state::shared::Shared;
 use tandem_script::Script;
 use tandem_store::{SYSTEM, StoreError};
 use tokio::task::block_in_place;

@@ -13,7 +13,6 @@ use super::stall::StallWatch;
 use super::withheld::{Barriers, UNSAVED};
 use crate::commands;
 use crate::commands::{Successor, Wait};
-use crate::replication::direct::DirectLinks;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use crate::state::turn_boundary::{begin_turn, read_clocks, write_logs};
@@ -28,6 +27,7 @@ use std::time::{Duration, Instant};
 use tandem_instance::base::inbox::{INBOX, Inbox, Ticket};
 use tandem_instance::base::writes::{Write, WriteStatus};
 use tandem_proto::resp::Limits;
+use tandem_replication::source::direct::DirectLinks;
 
 /// Interval at which idle times and limits are checked.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);

@@ -2,13 +2,13 @@
 
 use super::frontend::Frontend;
 use super::unblock::serve_received;
-use crate::replication::ClientState;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::base::publication::Topic;
 use tandem_link::PreviousKinds;
+use tandem_replication::ClientState;
 use tandem_store::{Database, StoreError};
 
 impl ClientState for Frontend {

@@ -1,6 +1,5 @@
 //! The server as replication sees it.
 
-use crate::replication::{CommandPause, Links, Node};
 use crate::report::status::status;
 use crate::state::pause::Paused;
 use crate::state::pause_guard::PauseGuard;
@@ -10,6 +9,9 @@ use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::base::inbox::Message;
 use tandem_proto::status::InstanceStatus;
+use tandem_replication::CommandPause;
+use tandem_replication::Links;
+use tandem_replication::Node;
 use tandem_store::StoreError;
 
 impl Node for Server {

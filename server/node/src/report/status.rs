@@ -1,6 +1,5 @@
 //! `TANDEM STATUS`: the state of the instance for the operator.
 
-use crate::replication::Links;
 use crate::state::server::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -13,6 +12,7 @@ use tandem_proto::status::VolumeStatus;
 use tandem_proto::status::sites::SitesStatus;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus, VvRow};
 use tandem_proto::{Address, InstanceId};
+use tandem_replication::Links;
 use tandem_store::Database;
 use tandem_store::Numbering;
 use tandem_store::disk::Space;

@@ -1,12 +1,12 @@
 //! `SENTINEL FAILOVER`, which a group with `sync-voters` passes to its primary as `FAILOVER`.
 
 use super::view::View;
-use crate::quorum::listed::Roll;
 use crate::state::server::Server;
 use std::time::Duration;
 use tandem_acl::User;
 use tandem_instance::caller::Caller;
 use tandem_proto::command::{CommandId, Named};
+use tandem_replication::quorum::listed::Roll;
 
 /// The command for the primary. The timeout ends its pause of writes if no replica catches up.
 const COMMAND: [&[u8]; 3] = [b"FAILOVER", b"TIMEOUT", b"5000"];

@@ -10,7 +10,6 @@ use super::clients::{Access, Address, Fields, Live};
 use super::server::Server;
 use crate::auth::account::Account;
 use crate::notify::tracking::Tracking;
-use crate::replication::backup::Transfer;
 use parts::{Activity, Awaited, Caching, Following, Route, User, Writer};
 use std::io::Write;
 use std::net::SocketAddr;
@@ -23,6 +22,7 @@ use tandem_lock::{Mutex, order};
 use tandem_proto::command::{Flags, Named};
 use tandem_proto::reply::Protocol;
 use tandem_proto::{Code, Refusal};
+use tandem_replication::backup::session::Transfer;
 use tandem_store::Numbering;
 
 #[derive(Debug)]

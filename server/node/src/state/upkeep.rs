@@ -1,12 +1,12 @@
 //! Controls the maintenance thread, and holds its measurements.
 
 use super::compact_requests::CompactRequests;
-use crate::replication::archive::Archived;
-use crate::replication::downloads::Downloads;
-use crate::replication::heartbeats::HeartbeatCounts;
 use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::Duration;
 use tandem_lock::{Condvar, Mutex};
+use tandem_replication::backup::archive::Archived;
+use tandem_replication::backup::downloads::Downloads;
+use tandem_replication::links::heartbeats::HeartbeatCounts;
 
 /// State of the maintenance thread.
 #[derive(Debug, Default)]

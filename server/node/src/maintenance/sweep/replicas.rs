@@ -1,10 +1,10 @@
 //! Keeps an expired key while an Async replica may have it with an earlier TTL. After a failover, a client could renew
 //! the key there, and the removal would undo that when this instance returns.
 
-use crate::replication::Links;
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::{Dot, Object, VersionVector};
 use tandem_proto::InstanceId;
+use tandem_replication::Links;
 use tandem_store::Database;
 
 /// The bounds of the records that one replica has.

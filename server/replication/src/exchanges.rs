@@ -1,0 +1,6 @@
+//! What a link carries beside records, for both of its sides.
+
+pub mod audit;
+pub mod overruled;
+pub mod publish;
+pub(crate) mod questions;

@@ -1,0 +1,7 @@
+//! The start of a link, on both sides.
+
+pub mod authenticate;
+pub mod lost;
+pub mod messages;
+pub(crate) mod rivals;
+pub(crate) mod swaps;

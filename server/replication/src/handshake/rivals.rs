@@ -1,0 +1,62 @@
+//! Refuses masters that conflict with a peer or with this instance: a second instance with the same
+//! server id, a data set that uses the same server ids for other groups, and a cloned volume.
+
+use crate::state::shared::Shared;
+use tandem_link::source::check_server_ids;
+use tandem_link::{Hello, Refusal, RefuseCode, Welcome};
+use tandem_proto::status::LinkKind;
+use tandem_proto::{Epoch, ServerId};
+
+/// Checks a master that wants to pull from this instance.
+pub(crate) fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
+    if hello.kind != LinkKind::Peer {
+        return Ok(());
+    }
+    let claim = hello.own.map_or(hello.epoch, |origin| origin.epoch);
+    let dials = shared.dials.lock();
+    let dialled = dials
+        .iter()
+        .find_map(|dial| dial.run_of(&hello.instance_id));
+    let mut runs = shared.runs.lock();
+    if runs.is_clone(&hello.instance_id, hello.run, dialled) {
+        let reason = format!(
+            "another process uses the instance id {}, too: its volume was cloned",
+            hello.instance_id
+        );
+        return Err(Refusal::new(RefuseCode::SecondProcess, reason));
+    }
+    drop(runs);
+    let linked = dials
+        .iter()
+        .find(|dial| dial.is_linked_to_other(hello.server_id, &hello.instance_id, claim));
+    if let Some(dial) = linked {
+        let reason = text(hello.server_id, &dial.wanted.target.to_string());
+        return Err(Refusal::new(RefuseCode::ServerId, reason));
+    }
+    drop(dials);
+    let instance = &shared.instance;
+    check_server_ids(&instance.store, instance.meta().server_id, hello)
+}
+
+/// Closes links of other masters that have the server id of the dialled peer, unless their epoch is
+/// higher.
+pub(crate) fn end_others(shared: &Shared, welcome: &Welcome, address: &str) {
+    for downstream in shared.receivers.lock().iter() {
+        let receiver = &downstream.receiver;
+        let claim = receiver.own.map_or(Epoch::NONE, |origin| origin.epoch);
+        if receiver.kind == LinkKind::Peer
+            && receiver.server_id == welcome.server_id
+            && receiver.instance_id != welcome.instance_id
+            && claim <= welcome.epoch
+        {
+            downstream.close(&text(welcome.server_id, address));
+        }
+    }
+}
+
+fn text(server_id: ServerId, address: &str) -> String {
+    format!(
+        "server id {server_id} is that of {address}, too, which is the other master here; give one of \
+         the two groups another number with `CONFIG SET server-id N`"
+    )
+}

@@ -1,0 +1,129 @@
+//! Sends a call to an address, and answers calls. Both sides authenticate as on a link.
+
+use crate::handshake::authenticate::{HandshakeError, introduce};
+use crate::state::call_state::IDLE_TIMEOUT;
+use crate::state::shared::Shared;
+use crate::transport::wire::{WireError, read_frame, within, write_bytes};
+use std::io;
+use std::net::SocketAddr;
+use std::time::Duration;
+use tandem_config::LINK_PORT_OFFSET;
+use tandem_instance::identity::Target;
+use tandem_instance::socket::{self, Socket};
+use tandem_link::Version;
+use tandem_link::message::{CALL_BYTES_MAX, Call};
+
+/// Longest wait for an answer. Callers set their own, shorter timeouts.
+const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
+
+/// Returns a call that carries only the card of this instance.
+pub(crate) fn card_only(shared: &Shared) -> Call {
+    Call {
+        card: shared.instance.neighbours.own_card(),
+        to: None,
+        body: None,
+    }
+}
+
+/// Sends a call, and returns the reply; `None` if the other side takes no calls, like an earlier release.
+pub(crate) async fn send(
+    shared: &Shared,
+    target: &Target,
+    call: &Call,
+) -> Result<Option<Call>, HandshakeError> {
+    shared.check_not_cut()?;
+    if let Some(socket) = shared.calls.take_idle(target)
+        && let Ok(reply) = exchange(shared, target, socket, call).await
+    {
+        return Ok(Some(reply));
+    }
+    // Only a new connection shows whether the process has ended.
+    Box::pin(connect_and_send(shared, target, call)).await
+}
+
+/// Like [`send`], on a new connection.
+pub(crate) async fn connect_and_send(
+    shared: &Shared,
+    target: &Target,
+    call: &Call,
+) -> Result<Option<Call>, HandshakeError> {
+    shared.check_not_cut()?;
+    let mut socket = connect(shared, target).await?;
+    let source = introduce(&shared.settings_for(target), &mut socket).await?;
+    if source.version < Version::PROOFS {
+        return Ok(None);
+    }
+    match exchange(shared, target, socket, call).await {
+        Ok(reply) => Ok(Some(reply)),
+        Err(WireError::Io(_)) => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+async fn connect(shared: &Shared, target: &Target) -> Result<Box<Socket>, WireError> {
+    let port = target.port.checked_add(LINK_PORT_OFFSET);
+    let port = port.ok_or_else(|| io::Error::other("there is no such link port"))?;
+    let is_encrypted = shared.instance.config.read().tls_replication;
+    let socket = socket::dial(&shared.instance, &target.host, port, is_encrypted).await?;
+    Ok(Box::new(socket))
+}
+
+async fn exchange(
+    shared: &Shared,
+    target: &Target,
+    mut socket: Box<Socket>,
+    call: &Call,
+) -> Result<Call, WireError> {
+    write_call(shared, &mut socket, call).await?;
+    let reply = read_call(shared, &mut socket, ANSWER_TIMEOUT).await?;
+    shared.calls.keep(target, socket);
+    Ok(reply)
+}
+
+/// Answers the first call of an authenticated instance, and all that follow on its connection.
+pub(crate) async fn serve(
+    shared: &Shared,
+    mut call: Box<Call>,
+    socket: &mut Socket,
+    from: SocketAddr,
+) -> Result<(), WireError> {
+    let Some(_permit) = shared.calls.callers.take() else {
+        return Err(WireError::Unexpected("a call beyond the limit of callers"));
+    };
+    let neighbours = &shared.instance.neighbours;
+    let host = from.ip().to_canonical().to_string();
+    loop {
+        neighbours.learn(|it| it.called(&call.card, &host));
+        let body = match call.request_for(&neighbours.own_card()) {
+            Some(request) => {
+                let answer = shared.calls.deliver(&call.card.instance_id, request);
+                within(ANSWER_TIMEOUT, answer).await?
+            }
+            None => None,
+        };
+        let reply = Call {
+            body,
+            ..card_only(shared)
+        };
+        write_call(shared, socket, &reply).await?;
+        *call = read_call(shared, socket, 2 * IDLE_TIMEOUT).await?;
+    }
+}
+
+async fn write_call(shared: &Shared, socket: &mut Socket, call: &Call) -> Result<(), WireError> {
+    shared.check_not_cut()?;
+    let mut frame = Vec::new();
+    call.encode(&mut frame);
+    write_bytes(socket, &frame, ANSWER_TIMEOUT).await
+}
+
+async fn read_call(
+    shared: &Shared,
+    socket: &mut Socket,
+    timeout: Duration,
+) -> Result<Call, WireError> {
+    let mut frame = Vec::new();
+    read_frame(socket, &mut frame, CALL_BYTES_MAX, timeout).await?;
+    shared.check_not_cut()?;
+    Call::decode(&frame)?.ok_or(WireError::Unexpected("something other than a call"))
+}

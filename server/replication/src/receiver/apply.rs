@@ -1,0 +1,397 @@
+//! The thread that applies the messages of a link in order.
+
+use crate::exchanges::overruled;
+use crate::exchanges::publish;
+use crate::exchanges::questions;
+use crate::handshake::messages::Adoption;
+use crate::state::seen_messages::Name;
+use crate::state::shared::Shared;
+use crate::state::upstream::Upstream;
+use crate::transport::queue::Queue;
+use smallvec::SmallVec;
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_instance::base::machine::now;
+use tandem_instance::base::publication::{Topic, USES_CHANNEL};
+use tandem_instance::identity::StoredRole;
+use tandem_link::Now;
+use tandem_link::message::MessageError;
+use tandem_link::receiver::{Progress, ReceiveError, Switched};
+use tandem_link::{
+    FullMode, Host, Message, PreviousKinds, ReceiverSession, Refusal, RefuseCode, Verdict, Welcome,
+};
+use tandem_merge::Stamp;
+use tandem_proto::status::LinkKind;
+use tandem_store::{Crew, Database, SYSTEM, Store, StoreError};
+use tokio::sync::Notify;
+
+/// Reason why the thread has ended.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ApplyError {
+    /// The session has failed.
+    #[error(transparent)]
+    Receive(#[from] ReceiveError),
+    /// A frame could not be decoded.
+    #[error(transparent)]
+    Message(#[from] MessageError),
+    /// The thread has panicked.
+    #[error("the applying thread failed")]
+    Gone,
+}
+
+/// This instance, as the host of a link's session.
+pub(crate) struct Applier {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) upstream: Arc<Upstream>,
+    pub(crate) adoption: Adoption,
+    /// Whether received records are synced before the next ones are applied.
+    pub(crate) sync_always: bool,
+    /// The threads for large batches, if there are several.
+    pub(crate) crew: Option<Crew>,
+    pub(crate) has_resynced: AtomicBool,
+    /// Signals that the source exchanges its journal of conflicts.
+    pub(crate) conflicts_offered: Arc<Notify>,
+    /// See [`withheld_by`].
+    pub(crate) withheld: BTreeMap<u32, Refusal>,
+}
+
+/// Returns the databases that the source has, but does not send.
+pub(crate) fn withheld_by(welcome: &Welcome) -> BTreeMap<u32, Refusal> {
+    let mut withheld = BTreeMap::new();
+    for answer in &welcome.databases {
+        if let Verdict::Refused(refusal) = &answer.verdict
+            && refusal.code != RefuseCode::Database
+        {
+            withheld.insert(answer.number, refusal.clone());
+        }
+    }
+    withheld
+}
+
+impl Host for Applier {
+    fn store(&self) -> &Store {
+        &self.shared.instance.store
+    }
+
+    fn crew(&self) -> Option<&Crew> {
+        if self.shared.clients.needs_previous_kinds() {
+            return None;
+        }
+        self.crew.as_ref()
+    }
+
+    fn time_as_writer(&self) -> Option<Stamp> {
+        let instance = &self.shared.instance;
+        instance.is_writable().then(|| instance.clock.now())
+    }
+
+    fn previous_kinds(&self, database: &Database, record: &[u8]) -> PreviousKinds {
+        let shared = &self.shared;
+        shared
+            .clients
+            .previous_kinds(&shared.instance, database, record)
+    }
+
+    fn applied(&self, database: u32, record: &[u8], previous: &PreviousKinds) {
+        if self.shared.instance.shards.shows(database) {
+            self.shared
+                .clients
+                .publish_events(database, record, previous);
+        }
+    }
+
+    fn has_unfinished_resync(&self) -> bool {
+        self.shared.instance.meta().unfinished_resync
+    }
+
+    fn set_unfinished_resync(&self, is_unfinished: bool) -> io::Result<()> {
+        let instance = &self.shared.instance;
+        // The old log cannot refill the journal any more, and a crash still repeats the resync, with this step.
+        if !is_unfinished && self.adoption.replaces_data_set(&instance.meta()) {
+            instance.store.conflicts().clear();
+        }
+        instance.update(|meta| {
+            meta.unfinished_resync = is_unfinished;
+            if !is_unfinished {
+                meta.lost_databases
+                    .retain(|number| self.withheld.contains_key(number));
+            }
+        })
+    }
+
+    fn stop_writing(&self) -> io::Result<()> {
+        let instance = &*self.shared.instance;
+        // The role stays, for `adopt_source` to resume.
+        instance.role.reassign(instance, |_, _| {})
+    }
+
+    fn adopt_source(&self) -> Result<(), String> {
+        let instance = &self.shared.instance;
+        if self.adoption.waits() {
+            let remembered = self.adoption.remember(instance);
+            remembered.map_err(|error| error.to_string())?;
+        }
+        let meta = instance.meta();
+        // In quorum mode, `quorum::resume` makes the instance writable again, after a promotion.
+        if meta.role == StoredRole::Writer && !instance.quorum.is_member() {
+            let origin = instance.resume_writer(meta.epoch);
+            let epoch = origin.map_err(|error| error.to_string())?.epoch;
+            tracing::info!(
+                %epoch,
+                "local state discarded, writing under a new origin"
+            );
+        }
+        Ok(())
+    }
+}
+
+impl Applier {
+    /// Applies messages until the queue ends, a handover is complete, or the local state was
+    /// discarded. The handshake has to be repeated then, because it described the old state.
+    pub(crate) fn run(
+        &self,
+        mut session: ReceiverSession,
+        mut queue: Queue,
+    ) -> Result<(), ApplyError> {
+        loop {
+            self.upstream.lags(session.lag_records());
+            if self.upstream.wanted.kind == LinkKind::Handover && session.is_complete() {
+                return match self.withheld.values().next() {
+                    Some(refusal) => Err(ReceiveError::Refused(refusal.clone()).into()),
+                    None => Ok(()),
+                };
+            }
+            if session.has_backlog() && queue.is_idle() {
+                queue.read_ahead();
+                let flow = self.step(&mut session, &queue, 0, |session, now, out| {
+                    session.work_off_backlog(self, now, out)
+                })?;
+                if flow.is_break() {
+                    return Ok(());
+                }
+                continue;
+            }
+            let Some(received) = queue.take() else {
+                return Ok(());
+            };
+            let joined;
+            let mut message = Message::decode(&received.payload)?;
+            let mut bytes = received.payload.len();
+            if let Message::Records {
+                database,
+                lsn,
+                packed,
+            } = &mut message
+            {
+                // The `Head` that reports the lag arrives only after these records, so count at least one.
+                self.upstream.lags(session.lag_records().max(1));
+                if !session.is_resyncing()
+                    && let Some((end, all)) = queue.join(*database, packed)
+                {
+                    joined = all;
+                    bytes = joined.len();
+                    *packed = &joined;
+                    *lsn = end;
+                }
+            }
+            if matches!(message, Message::Pong { .. }) {
+                self.shared.instance.syncer.request();
+                continue;
+            }
+            if let Message::Freshness(report) = message {
+                // During a full resync, the records before it have gone to a state that is not in use yet.
+                if !session.is_resyncing() {
+                    questions::note_report(&self.shared, &self.upstream, *report);
+                }
+                continue;
+            }
+            if let Message::Conflicts { packed } = message {
+                overruled::import(&self.shared, packed);
+                self.conflicts_offered.notify_one();
+                continue;
+            }
+            if let Message::Publication {
+                database,
+                publisher,
+                number,
+                is_sharded,
+                channel,
+                payload,
+            } = message
+            {
+                let topic = if is_sharded {
+                    Topic::ShardChannel
+                } else {
+                    Topic::Channel
+                };
+                self.publish((publisher, number), database, topic, channel, payload);
+                continue;
+            }
+            let flow = self.step(&mut session, &queue, bytes, |session, now, out| {
+                session.message(self, message, now, out)
+            })?;
+            if flow.is_break() {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Lets the session work on this many received bytes, and acts on the result. Breaks if the state was discarded.
+    fn step(
+        &self,
+        session: &mut ReceiverSession,
+        queue: &Queue,
+        bytes: usize,
+        work: impl FnOnce(&mut ReceiverSession, Now, &mut Vec<u8>) -> Result<(), ReceiveError>,
+    ) -> Result<ControlFlow<()>, ApplyError> {
+        let mut answer = Vec::new();
+        let taken = self.timed(|now| work(session, now, &mut answer));
+        let progress = session.take_progress();
+        let appended = progress.appended;
+        let gave_up = |switched: &Switched| switched.mode == FullMode::Overwrite;
+        let has_begun_again = progress.switched.iter().any(gave_up);
+        let changed = progress.switched.iter().map(|one| one.database);
+        let changed: SmallVec<[u32; 2]> = changed.chain(appended).collect();
+        if !progress.switched.is_empty() && !session.is_resyncing() {
+            *self.upstream.requested_resync.lock() = None;
+        }
+        if matches!(taken, Err(ReceiveError::Store(StoreError::NeedsState))) {
+            let mut requested = self.upstream.requested_resync.lock();
+            requested.get_or_insert(FullMode::Merge);
+        }
+        if progress.needs_replacement {
+            let mut requested = self.upstream.requested_resync.lock();
+            requested.get_or_insert(FullMode::Replace);
+        }
+
+        // Before the ack, so that `WAIT` also waits until changed users are in effect.
+        if changed.contains(&SYSTEM) {
+            self.shared
+                .load_system_state()
+                .map_err(ReceiveError::from)?;
+        }
+        let lacks_more = self.note_refills(&progress.switched)?;
+        self.note(progress);
+        queue.answer(answer);
+        taken?;
+        for number in changed {
+            self.serve_waiting(number)?;
+        }
+        if has_begun_again || (lacks_more && !session.is_resyncing()) {
+            return Ok(ControlFlow::Break(()));
+        }
+        // A switchover between clusters waits until the catalog is durable everywhere.
+        let syncs = self.sync_always || session.must_sync();
+        if let Some(number) = appended.filter(|number| syncs || *number == SYSTEM) {
+            self.sync(number)?;
+            let mut answer = Vec::new();
+            session.acks().durable(&mut answer);
+            queue.answer(answer);
+        }
+        if appended.is_some() {
+            self.shared.instance.pressure.wrote(bytes as u64);
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+
+    /// Stores that these databases are no longer lost. Returns whether there were any while others remain lost, which
+    /// the next hello asks for.
+    fn note_refills(&self, switched: &[Switched]) -> Result<bool, ReceiveError> {
+        let instance = &self.shared.instance;
+        for one in switched {
+            let stored = instance.note_refilled(one.database);
+            stored.map_err(|error| ReceiveError::Role(error.to_string()))?;
+        }
+        Ok(!switched.is_empty() && instance.lost_database().is_some())
+    }
+
+    /// Publishes when a replica began to apply a message, so that a script can tell if its locks delay replication.
+    fn timed<T>(&self, apply: impl FnOnce(Now) -> T) -> T {
+        let (since_ms, now) = (&self.shared.instance.applying_since_ms, now());
+        if self.upstream.wanted.kind != LinkKind::Replica {
+            return apply(now);
+        }
+        since_ms.store(now.uptime_ms.max(1), Ordering::Relaxed);
+        let outcome = apply(now);
+        since_ms.store(0, Ordering::Relaxed);
+        outcome
+    }
+
+    /// Serves clients that are blocked on received keys.
+    fn serve_waiting(&self, number: u32) -> Result<(), ReceiveError> {
+        if let Some(database) = self.store().get(number) {
+            self.shared
+                .clients
+                .serve_blocked(&self.shared.instance, database)?;
+        }
+        Ok(())
+    }
+
+    /// Delivers a published message to local clients and forwards it.
+    fn publish(&self, name: Name, database: u32, topic: Topic, channel: &[u8], payload: &[u8]) {
+        let mut seen_messages = self.shared.seen_messages.lock();
+        if !seen_messages.is_new(name) {
+            return;
+        }
+        if (topic, channel) != (Topic::ShardChannel, USES_CHANNEL) {
+            self.shared.clients.deliver(topic, channel, payload);
+        } else if payload.is_empty() {
+            self.shared.instance.keep_data();
+        } else if let Some(used) = self.store().get(database) {
+            let now = self.shared.instance.clock.now();
+            used.cells.usage.add_uses(payload, now);
+        }
+        let from = Some(self.upstream.status().server_id);
+        publish::forward(&self.shared, name, database, topic, channel, payload, from);
+    }
+
+    fn sync(&self, number: u32) -> Result<(), ReceiveError> {
+        if let Some(database) = self.store().get(number) {
+            database.log.sync().map_err(StoreError::from)?;
+            self.shared.instance.logs.announce_durable();
+        }
+        Ok(())
+    }
+
+    /// Updates statistics and status.
+    pub(crate) fn note(&self, progress: Progress) {
+        let (shared, upstream) = (&self.shared, &self.upstream);
+        if progress.appended.is_some() || !progress.switched.is_empty() {
+            shared.instance.announce_log();
+        }
+        if progress.has_committed {
+            shared.instance.logs.announce_committed_if_awaited();
+        }
+        let counts = &upstream.counts;
+        counts
+            .applied
+            .fetch_add(progress.applied, Ordering::Relaxed);
+        shared
+            .duplicates
+            .fetch_add(progress.duplicates, Ordering::Relaxed);
+        if let Some((database, lsn)) = progress.received {
+            upstream.received.lock().insert(database, lsn);
+        }
+        for switched in progress.switched {
+            // The databases of one connection count as one resync.
+            if !self.has_resynced.swap(true, Ordering::Relaxed) {
+                counts.full_resyncs.fetch_add(1, Ordering::Relaxed);
+            }
+            tracing::info!(
+                database = switched.database,
+                mode = ?switched.mode,
+                bytes = switched.bytes,
+                reused_bytes = switched.reused_bytes,
+                elapsed_ms = switched.elapsed_ms,
+                switch_ms = switched.switch_ms,
+                "full resync complete"
+            );
+        }
+        if let Some((state, reason)) = progress.status {
+            upstream.show_with_transfer(state, reason, progress.transfer);
+        }
+    }
+}

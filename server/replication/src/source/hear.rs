@@ -1,0 +1,85 @@
+//! Handles the messages of a receiver on the source's side.
+
+use crate::exchanges::overruled;
+use crate::state::downstream::Downstream;
+use crate::state::shared::{Settings, Shared};
+use crate::transport::wire::{WireError, read_frame};
+use tandem_instance::base::machine::now;
+use tandem_link::freshness::Standing;
+use tandem_link::message::{CONFLICTS_WANTED, FRESHNESS_WANTED, STANDING};
+use tandem_link::source::MessageOutcome;
+use tandem_link::{Message, Now};
+use tandem_proto::status::LinkKind;
+use tokio::io::{AsyncRead, BufReader};
+
+/// Largest message of a receiver, in bytes: its version vector after a full resync.
+pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// Handles one message, and wakes the clients in `WAIT`. The rest of the outcome is left to the caller.
+pub(crate) fn hear(
+    shared: &Shared,
+    downstream: &Downstream,
+    message: Message<'_>,
+    now: Now,
+) -> Result<MessageOutcome, WireError> {
+    shared.upgrade.meet(downstream.version, now.uptime_ms);
+    shared.upgrade.hear(&message, now.uptime_ms);
+    match message {
+        Message::AuditAnswer { answer } => {
+            downstream.deliver_answer(answer)?;
+            return Ok(MessageOutcome::default());
+        }
+        Message::Conflicts { packed } => {
+            overruled::import(shared, packed);
+            return Ok(MessageOutcome::default());
+        }
+        Message::Pong {
+            asked_ms: CONFLICTS_WANTED,
+            ..
+        } => downstream.conflicts_wanted.notify_one(),
+        Message::Pong {
+            asked_ms: FRESHNESS_WANTED,
+            clock_ms,
+        } => {
+            downstream.reports.prepare(&shared.instance, clock_ms);
+            downstream.wake.notify_one();
+        }
+        Message::Pong {
+            asked_ms: STANDING,
+            clock_ms,
+        } if downstream.receiver.kind == LinkKind::Replica
+            && Standing::decode(clock_ms) == Standing::Serving =>
+        {
+            shared.instance.freshness.note_serving_replica();
+        }
+        _ => {}
+    }
+    let outcome = downstream.receiver.message(&shared.endpoint, message, now);
+    let outcome = outcome.map_err(|confused| WireError::Unexpected(confused.0))?;
+    if outcome.is_ack {
+        shared.instance.logs.acknowledged.announce();
+    }
+    Ok(outcome)
+}
+
+/// Reads the messages of a receiver that follows no leader, and so commits nothing, until the link ends.
+pub(crate) async fn read_receiver(
+    shared: &Shared,
+    settings: &Settings,
+    downstream: &Downstream,
+    socket: &mut (impl AsyncRead + Unpin),
+) -> Result<(), WireError> {
+    let mut socket = BufReader::new(socket);
+    let mut buffer = Vec::new();
+    let timeout = settings.timeout;
+    loop {
+        read_frame(&mut socket, &mut buffer, MESSAGE_BYTES_MAX, timeout).await?;
+        let outcome = hear(shared, downstream, Message::decode(&buffer)?, now())?;
+        if outcome.may_send {
+            downstream.wake.notify_one();
+        }
+        if outcome.has_ended {
+            return Ok(());
+        }
+    }
+}

@@ -1,0 +1,18 @@
+//! What the links of an instance share, and the record of each link.
+
+pub(crate) mod audit_progress;
+pub(crate) mod call_state;
+pub(crate) mod client_state;
+pub(crate) mod clones;
+pub(crate) mod downstream;
+pub mod outbox;
+pub mod refill;
+pub(crate) mod repair_state;
+pub mod reports;
+pub mod reservations;
+pub mod scan;
+pub(crate) mod seen_messages;
+mod shard_member;
+pub mod shared;
+pub mod upstream;
+pub(crate) mod voter_links;
