@@ -56,16 +56,6 @@ pub async fn call(
     caller.call(instance, &command.to_args(), timeout).await
 }
 
-/// Fetches the status of an instance over a new connection; `None` after any failure.
-pub async fn ask_status(
-    instance: &Instance,
-    target: &Target,
-    timeout: Duration,
-) -> Option<InstanceStatus> {
-    let mut caller = Caller::new(target.clone(), None);
-    caller.status(instance, timeout).await.ok()?
-}
-
 /// A client for another instance. It connects for the first command, and again after the connection has closed.
 #[derive(Debug)]
 pub struct Caller {

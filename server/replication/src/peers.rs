@@ -1,4 +1,17 @@
-//! Finds the other instances, and calls them at their link ports.
+//! Finds the other instances, calls them at their link ports, and asks them for their status.
+//!
+//! ```text
+//! search ─ cards ───────────────────────┬─▶ call_transport
+//! handle: ask now ──┬─▶ asker ─ status ─┘
+//! watch: subscribe ─┘     └─▶ the table of peers
+//! ```
 
+mod asker;
 pub(crate) mod call_transport;
-pub mod search;
+mod handle;
+pub(crate) mod search;
+mod watch;
+
+pub use crate::state::peer_table::Sighting;
+pub use handle::Peers;
+pub use watch::Watch;

@@ -6,6 +6,7 @@ pub(crate) mod client_state;
 pub(crate) mod clones;
 pub(crate) mod downstream;
 pub mod outbox;
+pub(crate) mod peer_table;
 pub mod refill;
 pub(crate) mod repair_state;
 pub mod reports;

@@ -12,6 +12,9 @@ use crate::neighbours::Card;
 /// Largest frame of a call or a reply, in bytes.
 pub const CALL_BYTES_MAX: usize = 1 << 20;
 
+/// The body of a call that asks for the status. It names no instance, so earlier releases take it for no request.
+const STATUS: &str = "status";
+
 /// A call or its reply, as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Call {
@@ -24,6 +27,20 @@ pub struct Call {
 }
 
 impl Call {
+    /// Returns a call that asks any instance of the data set for its status.
+    pub fn for_status(card: Card) -> Self {
+        Self {
+            card,
+            to: None,
+            body: Some(STATUS.to_owned()),
+        }
+    }
+
+    /// Whether it asks for the status, and comes from the data set of the instance with this card.
+    pub fn asks_status_of(&self, own: &Card) -> bool {
+        self.to.is_none() && self.body.as_deref() == Some(STATUS) && self.card.shares_data_with(own)
+    }
+
     /// Returns the request, if it is meant for the instance with this card and comes from its group.
     pub fn request_for(&self, own: &Card) -> Option<&str> {
         let is_meant = self.to.as_ref() == Some(&own.instance_id);
@@ -77,6 +94,19 @@ mod tests {
             change(&mut own);
             assert_eq!(call.request_for(&own), None);
         }
+    }
+
+    #[test]
+    fn the_status_is_told_to_all_groups_of_the_own_data_set_and_to_no_others() {
+        let call = Call::for_status(Card::default());
+        let mut own = Card {
+            server_id: ServerId(2),
+            ..Card::default()
+        };
+        assert!(call.asks_status_of(&own));
+        assert_eq!(call.request_for(&Card::default()), None);
+        own.cluster_id.push('x');
+        assert!(!call.asks_status_of(&own));
     }
 
     #[test]

@@ -61,6 +61,8 @@ pub struct Card {
     pub route: Option<Route>,
     /// The peers of a primary, except those with a password of their own.
     pub peers: Vec<Peer>,
+    /// Whether it answers a call for its status. Releases up to 0.2.0 do not.
+    pub tells_status: bool,
     /// The other instances of its group.
     pub group: Vec<Neighbour>,
 }

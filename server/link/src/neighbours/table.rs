@@ -116,6 +116,14 @@ impl Neighbours {
         self.entries.get(instance_id)?.card.as_ref()
     }
 
+    /// Returns the neighbour at an address, if it can be called there for its status.
+    pub fn telling_status_at(&self, address: &Address) -> Option<&InstanceId> {
+        let mut entries = self.entries.values();
+        let entry = entries.find(|it| it.neighbour.address == *address && !it.is_missing())?;
+        let card = entry.card.as_ref()?;
+        card.tells_status.then_some(&card.instance_id)
+    }
+
     /// Returns the address and the latest card of each neighbour that has sent one.
     pub fn cards(&self) -> impl Iterator<Item = (&Address, &Card)> {
         let entries = self.entries.values();

@@ -14,7 +14,7 @@ use crate::state::server::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_instance::caller::{ask_status, call};
+use tandem_instance::caller::call;
 use tandem_instance::identity::{Meta, Peer, Target};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, ReceiverStatus};
@@ -130,10 +130,10 @@ async fn choose_best(server: &Server, deadline: Option<Instant>) -> Result<Chose
     loop {
         let mut asked = JoinSet::new();
         for replica in replicas(server).into_iter().filter(is_online) {
-            let instance = Arc::clone(&server.instance);
+            let peers = server.peers();
             asked.spawn(async move {
                 let target = Chosen::from(&replica).target;
-                let status = ask_status(&instance, &target, ASK_TIMEOUT).await;
+                let status = peers.ask(&target, ASK_TIMEOUT).await;
                 (replica.instance_id, status)
             });
         }
@@ -244,7 +244,7 @@ async fn promote(server: &Server, target: &Target, epoch: Epoch) -> Result<Epoch
                 None => reason = error.to_string(),
             },
         }
-        let status = ask_status(&server.instance, target, POLL_PERIOD * 100).await;
+        let status = server.peers().ask(target, POLL_PERIOD * 100).await;
         if status.is_some_and(|status| status.writable && status.epoch == epoch) {
             return Ok(epoch);
         }
@@ -291,7 +291,7 @@ async fn update_peers(server: &Server, target: &Target, before: &Meta) {
         (target.clone(), AdminCommand::Peers(before.peers.clone())),
     ];
     for peer in &before.peers {
-        let status = ask_status(&server.instance, &peer.target, ASK_TIMEOUT).await;
+        let status = server.peers().ask(&peer.target, ASK_TIMEOUT).await;
         let links = status.map(|status| status.links).unwrap_or_default();
         let mut theirs: Vec<Peer> = links
             .into_iter()

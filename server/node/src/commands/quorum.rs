@@ -124,7 +124,7 @@ pub(super) fn promote_listed(
         let outcome = if is_done {
             Ok(0)
         } else {
-            let roll = Roll::call(&*server).await;
+            let roll = Roll::call(&links).await;
             let initiative = epoch.map_or(Initiative::Administrator, |_| Initiative::Server);
             let epoch = roll.next_epoch().max(epoch.unwrap_or(Epoch::NONE));
             roll.promote(&server.as_node(), &links, &turn, epoch, initiative)

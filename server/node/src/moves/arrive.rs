@@ -72,7 +72,7 @@ pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>, id: Move, sour
 /// Carries one session over a client connection to the old shard.
 struct Carrier<'a> {
     server: &'a Server,
-    shared: &'a Shared,
+    shared: &'a Arc<Shared>,
     caller: Caller,
     id: &'a Move,
     upstream: &'a OnceLock<Arc<Upstream>>,
@@ -112,7 +112,7 @@ impl Carrier<'_> {
         let Some(size) = reply.as_integer() else {
             return Ok(());
         };
-        if arrive::has_stopped(self.shared, self.id.partition) {
+        if arrive::has_stopped(&**self.shared, self.id.partition) {
             return Ok(());
         }
         let status = self.call(ShardsCommand::Status).await?;
@@ -159,7 +159,7 @@ impl Carrier<'_> {
         };
 
         // Once the old shard has stopped serving, clients are waiting, and nothing is a reason to delay the switch.
-        if !arrive::has_stopped(self.shared, number)
+        if !arrive::has_stopped(&**self.shared, number)
             && let Some(reason) = self.obstacle(upstream, database).await?
         {
             arrivals.explain(number, &reason);
@@ -198,7 +198,7 @@ impl Carrier<'_> {
         if link.state != LinkState::Streaming {
             return Ok(Some(link.reason));
         }
-        let lacking = match arrive::obstacle(self.shared, database) {
+        let lacking = match arrive::obstacle(&**self.shared, database) {
             None => self.inherit().await?,
             straggler => straggler,
         };

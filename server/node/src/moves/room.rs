@@ -2,11 +2,12 @@
 
 use crate::state::eviction::totals;
 use anyhow::{Result, ensure};
+use std::sync::Arc;
 use std::time::Duration;
-use tandem_instance::caller::ask_status;
 use tandem_link::shards::Member as _;
 use tandem_proto::Address;
 use tandem_proto::shards::Load;
+use tandem_replication::peers::Peers;
 use tandem_replication::state::shared::Shared;
 use tandem_store::resync::spare_bytes;
 use tokio::task::block_in_place;
@@ -14,7 +15,7 @@ use tokio::task::block_in_place;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fails if a partition would exceed `maxdata`, or fill the volume of this instance or of one that copies from it.
-pub(super) async fn check(shared: &Shared, partition: u32, load: Load) -> Result<()> {
+pub(super) async fn check(shared: &Arc<Shared>, partition: u32, load: Load) -> Result<()> {
     check_maxdata(shared, load.data_bytes)?;
     check_volumes(shared, partition, load.disk_bytes).await
 }
@@ -39,7 +40,7 @@ fn check_maxdata(shared: &Shared, data_bytes: u64) -> Result<()> {
     Ok(())
 }
 
-async fn check_volumes(shared: &Shared, partition: u32, disk_bytes: u64) -> Result<()> {
+async fn check_volumes(shared: &Arc<Shared>, partition: u32, disk_bytes: u64) -> Result<()> {
     let instance = &shared.instance;
     let store = &instance.store;
     // What an interrupted copy has brought takes no further space.
@@ -51,12 +52,13 @@ async fn check_volumes(shared: &Shared, partition: u32, disk_bytes: u64) -> Resu
     let missing = disk_bytes.saturating_sub(copied);
     let needed = missing.saturating_add(spare_bytes(missing.saturating_add(store.table_bytes())));
     let mut volumes = vec![("the new shard".to_owned(), space.free_bytes)];
+    let peers = Peers::of(shared);
     for other in shared.group().linked {
         let address = Address {
             host: other.host.clone(),
             port: other.port,
         };
-        let status = ask_status(instance, &address, STATUS_TIMEOUT).await;
+        let status = peers.ask(&address, STATUS_TIMEOUT).await;
         if let Some(volume) = status.and_then(|it| it.volume) {
             volumes.push((format!("{address} in the new shard"), volume.free_bytes));
         }

@@ -12,6 +12,7 @@ use tandem_proto::status::InstanceStatus;
 use tandem_replication::CommandPause;
 use tandem_replication::Links;
 use tandem_replication::Node;
+use tandem_replication::state::shared::Describe;
 use tandem_store::StoreError;
 
 impl Node for Server {
@@ -58,4 +59,13 @@ impl Node for Server {
     fn log_grew(&self) {
         Server::log_grew(self);
     }
+}
+
+/// Returns the source of the status for calls. It does not keep the server alive, which owns the links.
+pub(super) fn describe(server: &Arc<Server>) -> Describe {
+    let server = Arc::downgrade(server);
+    Box::new(move || {
+        let server = server.upgrade()?;
+        Some(status(&server, server.links()?))
+    })
 }

@@ -2,6 +2,7 @@
 
 use super::descriptors::Descriptors;
 use super::executor::Executor;
+use super::node;
 use super::service;
 use super::service::PidFile;
 use crate::import::control::{Control, watch_primary};
@@ -313,6 +314,7 @@ fn start_links(
 ) -> std::io::Result<ElectorTask> {
     let _runtime = server.runtime.enter();
     let shared = Shared::new(Arc::clone(&server.instance), server.frontend.clone());
+    shared.describe.get_or_init(|| node::describe(server));
     let elector = ElectorTask::prepare(&shared);
     let links = Links::start_with(shared, addresses)?;
     server.set_links(Arc::clone(&links));

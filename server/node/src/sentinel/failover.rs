@@ -24,7 +24,8 @@ pub(super) async fn begin(server: &Server, view: &View) -> Result<(), String> {
     if !replicas.any(|it| it.down_since_ms.is_none() && it.priority > 0) {
         return Err("NOGOODSLAVE No suitable replica to promote".to_owned());
     }
-    let roll = Roll::call(server).await;
+    let links = server.links().expect("the port opens after the links");
+    let roll = Roll::call(links).await;
     let master = view.master.as_ref();
     let Some(address) = master.and_then(|it| roll.address_of(&it.instance_id)) else {
         let text = "MASTERDOWN this instance reaches no master; send REPLICAOF NO ONE to a replica";

@@ -1,65 +1,36 @@
-//! Asks the other instances for their status, and keeps the view up to date.
+//! Watches the status of the other instances, and keeps the view up to date.
 //!
-//! Each address has a task, so that one that does not answer delays no other. A task asks again at once when its
-//! connection closes or the local role or route changes, and in quick succession while a master has just been lost.
+//! They are asked again at once when the local role or route changes, and in quick succession while a master has just
+//! been lost.
 
 use super::members::Members;
 use super::view::{self, Answer, Member, View};
 use crate::report::status::status;
 use crate::state::server::Server;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_instance::Instance;
-use tandem_instance::base::log_limiter::LogLimiter;
 use tandem_instance::base::machine::uptime_ms;
-use tandem_instance::base::tasks::boxed;
-use tandem_instance::caller::Caller;
 use tandem_instance::identity::Meta;
 use tandem_link::quorum::{BEACON_PERIOD_MS, LEASE_MS};
 use tandem_proto::status::{InstanceStatus, LinkKind};
 use tandem_proto::{Address, InstanceId, Side};
-use tokio::sync::{mpsc, watch};
-use tokio::task::AbortHandle;
+use tandem_replication::peers::Watch;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// Interval between two questions to an instance.
 const PERIOD: Duration = Duration::from_millis(500);
-/// The same during the first [`HURRY`] without a master. No two questions are closer than this.
+/// The same during the first [`HURRY`] without a master.
 const HURRIED_PERIOD: Duration = Duration::from_millis(20);
 const HURRY: Duration = Duration::from_secs(2);
-/// Timeout of a question, in hang timeouts. Clients learn of a failover without it, so it can be generous.
-const TIMEOUT_FACTOR: u64 = 2;
 /// Largest number of addresses that are asked.
 const TARGETS_MAX: usize = 256;
 
-static REFUSALS: LogLimiter = LogLimiter::new();
-
-/// The result of a question.
-struct Outcome {
-    status: Option<InstanceStatus>,
-    /// When the question was sent, or when it failed.
-    at: Instant,
-}
-
-/// An address that is being asked.
-struct Target {
-    task: AbortHandle,
-    latest: Option<Outcome>,
-}
-
-impl Drop for Target {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
 struct Survey {
     server: Arc<Server>,
-    targets: BTreeMap<Address, Target>,
-    outcomes: mpsc::Sender<(Address, Outcome)>,
-    /// Every change makes all tasks ask again.
-    rounds: watch::Sender<()>,
+    watch: Watch,
     members: Members,
     audiences: Vec<Audience>,
 }
@@ -112,12 +83,9 @@ impl Audience {
 /// Publishes views until the server stops.
 pub(super) async fn run(server: Arc<Server>, audiences: Vec<Audience>) {
     let instance = Arc::clone(&server.instance);
-    let (outcomes, mut arrived) = mpsc::channel(TARGETS_MAX);
     let mut survey = Survey {
+        watch: server.peers().watch(),
         server,
-        targets: BTreeMap::new(),
-        outcomes,
-        rounds: watch::Sender::new(()),
         members: Members::default(),
         audiences,
     };
@@ -131,12 +99,7 @@ pub(super) async fn run(server: Arc<Server>, audiences: Vec<Audience>) {
         let is_hurried = lost_at.is_some_and(|at| at.elapsed() < HURRY);
         let period = if is_hurried { HURRIED_PERIOD } else { PERIOD };
         tokio::select! {
-            Some((address, outcome)) = arrived.recv() => {
-                if let Some(target) = survey.targets.get_mut(&address) {
-                    target.latest = Some(outcome);
-                }
-                continue;
-            }
+            () = survey.watch.changed() => continue,
             () = instance.changed(generation) => {
                 generation = instance.generation();
                 // An election can end long after the master was lost.
@@ -147,7 +110,7 @@ pub(super) async fn run(server: Arc<Server>, audiences: Vec<Audience>) {
             () = sleep_until(round_at + period) => {}
         }
         round_at = Instant::now();
-        survey.rounds.send_replace(());
+        survey.watch.begin_round();
     }
 }
 
@@ -186,15 +149,11 @@ impl Survey {
             status: &own,
         }];
         let mut is_pending = false;
-        let age_max = timeout(instance) + 2 * PERIOD;
-        for (address, target) in &self.targets {
-            let recent = target
-                .latest
-                .as_ref()
-                .filter(|it| it.at.elapsed() < age_max);
+        let sightings = self.watch.sightings(2 * PERIOD);
+        for (address, recent) in &sightings {
             is_pending |= recent.is_none();
             // The address of a pod can belong to another data set by now.
-            let status = recent.and_then(|outcome| outcome.status.as_ref());
+            let status = recent.as_ref().and_then(|it| it.status.as_deref());
             let status = status.filter(|status| status.cluster_id == own.cluster_id);
             answers.extend(status.map(|status| Answer { address, status }));
         }
@@ -208,7 +167,7 @@ impl Survey {
                 || holder.is_some_and(|route| route.holder == it.instance_id)
         });
         wanted.extend(needed.map(|it| it.address));
-        is_pending |= wanted.iter().any(|it| !self.targets.contains_key(it));
+        is_pending |= wanted.iter().any(|it| !sightings.contains_key(it));
         let mut ids = BTreeSet::new();
         // The port of a former holder answers with the status of the instance that it forwards to.
         answers.retain(|it| *it.address == own_address || wanted.contains(it.address));
@@ -231,27 +190,8 @@ impl Survey {
             audience.publish(master(audience.side), &self.members, &own);
         }
         let has_master = master(Side::Internal).is_some();
-        self.ask(wanted);
+        self.watch.set_addresses(wanted);
         has_master
-    }
-
-    /// Starts and ends tasks, so that exactly these addresses are asked.
-    fn ask(&mut self, wanted: BTreeSet<Address>) {
-        self.targets.retain(|address, _| wanted.contains(address));
-        for address in wanted {
-            self.targets.entry(address).or_insert_with_key(|address| {
-                let asking = keep_asking(
-                    Arc::clone(&self.server.instance),
-                    address.clone(),
-                    self.rounds.subscribe(),
-                    self.outcomes.clone(),
-                );
-                Target {
-                    task: tokio::spawn(boxed(asking)).abort_handle(),
-                    latest: None,
-                }
-            });
-        }
     }
 }
 
@@ -299,51 +239,5 @@ fn own_address(instance: &Instance) -> Address {
     Address {
         host: config.replica_announce_ip.clone().unwrap_or_default(),
         port: config.replica_announce_port.unwrap_or(config.client_port()),
-    }
-}
-
-fn timeout(instance: &Instance) -> Duration {
-    Duration::from_millis(instance.tenure.timeout_ms().saturating_mul(TIMEOUT_FACTOR))
-}
-
-/// Asks an instance in every round, and when it closes the connection.
-async fn keep_asking(
-    instance: Arc<Instance>,
-    address: Address,
-    mut rounds: watch::Receiver<()>,
-    outcomes: mpsc::Sender<(Address, Outcome)>,
-) {
-    let mut caller = Caller::new(address.clone(), None);
-    loop {
-        let asked = Instant::now();
-        let outcome = match caller.status(&instance, timeout(&instance)).await {
-            Ok(status) => Outcome { status, at: asked },
-            Err(error) => {
-                if error.refusal().is_some()
-                    && let Some(omitted) = REFUSALS.admit()
-                {
-                    let error = &error as &dyn std::error::Error;
-                    tracing::warn!(
-                        error,
-                        omitted,
-                        "Sentinel clients are not told of an instance; check `masterauth`"
-                    );
-                }
-                // A new connection logs in again.
-                caller = Caller::new(address.clone(), None);
-                Outcome {
-                    status: None,
-                    at: Instant::now(),
-                }
-            }
-        };
-        if outcomes.send((address.clone(), outcome)).await.is_err() {
-            return;
-        }
-        sleep(HURRIED_PERIOD).await;
-        tokio::select! {
-            _ = rounds.changed() => {}
-            () = caller.closed() => {}
-        }
     }
 }

@@ -43,6 +43,7 @@ use tandem_replication::Links;
 use tandem_replication::Node;
 use tandem_replication::duplication::{self, Gateway};
 use tandem_replication::links::heartbeats;
+use tandem_replication::peers::Peers;
 use tandem_store::Lsn;
 use tandem_store::disk::{Disk, RealDisk};
 
@@ -383,6 +384,13 @@ impl Server {
     /// Returns the links, or `None` before they are started.
     pub fn links(&self) -> Option<&Arc<Links>> {
         self.links.get()
+    }
+
+    /// Returns the table of the other instances.
+    pub(crate) fn peers(&self) -> Peers {
+        self.links()
+            .expect("links start before clients are served")
+            .peers()
     }
 
     /// Returns the gateway to other clusters, or `None` before the links are started.

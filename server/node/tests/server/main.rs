@@ -43,6 +43,7 @@ mod monitor;
 mod pair;
 mod passwords;
 mod pause;
+mod peers;
 mod pubsub;
 mod quorum;
 mod refill;

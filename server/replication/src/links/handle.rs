@@ -2,7 +2,7 @@
 
 use crate::earlier;
 use crate::exchanges::publish;
-use crate::peers::search;
+use crate::peers::{Peers, search};
 use crate::receiver::dialer;
 use crate::receiver::handover::{self, Collected};
 use crate::repair;
@@ -102,6 +102,11 @@ impl Links {
         let store = search::keep_stored(Arc::clone(&shared.instance));
         tasks.push(shared.runtime.spawn(boxed(store)).abort_handle());
         Ok(Arc::new(Self { shared, tasks }))
+    }
+
+    /// Returns the table of the other instances.
+    pub fn peers(&self) -> Peers {
+        Peers::of(&self.shared)
     }
 
     /// Simulates a network partition from the other instances of the cluster for this many milliseconds.

@@ -4,7 +4,7 @@
 use super::handle::Links;
 use std::time::Duration;
 use tandem_instance::Instance;
-use tandem_instance::caller::{ask_status, call};
+use tandem_instance::caller::call;
 use tandem_instance::identity::Peer;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::admin::AdminCommand;
@@ -61,7 +61,8 @@ async fn collect_writes(instance: &Instance, links: &Links, peer: &Peer) -> Resu
             ),
         )
     };
-    let ask = || ask_status(instance, target, ASK_TIMEOUT);
+    let peers = links.peers();
+    let ask = || peers.ask(target, ASK_TIMEOUT);
     let mut status = ask().await.ok_or_else(|| lost("does not answer"))?;
     if status.server_id != *server_id {
         return Err(lost(&format!("is server id {} now", status.server_id)));

@@ -31,30 +31,41 @@ pub(crate) async fn send(
     target: &Target,
     call: &Call,
 ) -> Result<Option<Call>, HandshakeError> {
+    let mut kept = shared.calls.take_idle(target);
+    let reply = send_over(shared, target, &mut kept, call).await;
+    if let Some(socket) = kept {
+        shared.calls.keep(target, socket);
+    }
+    reply
+}
+
+/// Like [`send`], over the connection in `kept` or a new one. It is put there only after a reply, so that no call reads
+/// the reply to a cancelled one.
+pub(crate) async fn send_over(
+    shared: &Shared,
+    target: &Target,
+    kept: &mut Option<Box<Socket>>,
+    call: &Call,
+) -> Result<Option<Call>, HandshakeError> {
+    let socket = kept.take();
     shared.check_not_cut()?;
-    if let Some(socket) = shared.calls.take_idle(target)
-        && let Ok(reply) = exchange(shared, target, socket, call).await
+    if let Some(mut socket) = socket
+        && let Ok(reply) = exchange(shared, &mut socket, call).await
     {
+        *kept = Some(socket);
         return Ok(Some(reply));
     }
     // Only a new connection shows whether the process has ended.
-    Box::pin(connect_and_send(shared, target, call)).await
-}
-
-/// Like [`send`], on a new connection.
-pub(crate) async fn connect_and_send(
-    shared: &Shared,
-    target: &Target,
-    call: &Call,
-) -> Result<Option<Call>, HandshakeError> {
-    shared.check_not_cut()?;
-    let mut socket = connect(shared, target).await?;
-    let source = introduce(&shared.settings_for(target), &mut socket).await?;
+    let mut socket = Box::pin(connect(shared, target)).await?;
+    let source = Box::pin(introduce(&shared.settings_for(target), &mut socket)).await?;
     if source.version < Version::PROOFS {
         return Ok(None);
     }
-    match exchange(shared, target, socket, call).await {
-        Ok(reply) => Ok(Some(reply)),
+    match exchange(shared, &mut socket, call).await {
+        Ok(reply) => {
+            *kept = Some(socket);
+            Ok(Some(reply))
+        }
         Err(WireError::Io(_)) => Ok(None),
         Err(error) => Err(error.into()),
     }
@@ -68,16 +79,9 @@ async fn connect(shared: &Shared, target: &Target) -> Result<Box<Socket>, WireEr
     Ok(Box::new(socket))
 }
 
-async fn exchange(
-    shared: &Shared,
-    target: &Target,
-    mut socket: Box<Socket>,
-    call: &Call,
-) -> Result<Call, WireError> {
-    write_call(shared, &mut socket, call).await?;
-    let reply = read_call(shared, &mut socket, ANSWER_TIMEOUT).await?;
-    shared.calls.keep(target, socket);
-    Ok(reply)
+async fn exchange(shared: &Shared, socket: &mut Socket, call: &Call) -> Result<Call, WireError> {
+    write_call(shared, socket, call).await?;
+    read_call(shared, socket, ANSWER_TIMEOUT).await
 }
 
 /// Answers the first call of an authenticated instance, and all that follow on its connection.
@@ -94,11 +98,13 @@ pub(crate) async fn serve(
     let host = from.ip().to_canonical().to_string();
     loop {
         neighbours.learn(|it| it.called(&call.card, &host));
-        let body = match call.request_for(&neighbours.own_card()) {
+        let own = neighbours.own_card();
+        let body = match call.request_for(&own) {
             Some(request) => {
                 let answer = shared.calls.deliver(&call.card.instance_id, request);
                 within(ANSWER_TIMEOUT, answer).await?
             }
+            None if call.asks_status_of(&own) => own_status(shared),
             None => None,
         };
         let reply = Call {
@@ -108,6 +114,13 @@ pub(crate) async fn serve(
         write_call(shared, socket, &reply).await?;
         *call = read_call(shared, socket, 2 * IDLE_TIMEOUT).await?;
     }
+}
+
+/// Returns the status as JSON, unless it could exceed a frame once its quotes are escaped.
+fn own_status(shared: &Shared) -> Option<String> {
+    let status = shared.describe.get()?()?;
+    let json = serde_json::to_string(&status).ok()?;
+    (json.len() <= CALL_BYTES_MAX / 4).then_some(json)
 }
 
 async fn write_call(shared: &Shared, socket: &mut Socket, call: &Call) -> Result<(), WireError> {

@@ -52,6 +52,7 @@ pub(crate) fn update_card(shared: &Shared, run: u64) {
         is_writing: is_primary && instance.is_writable(),
         route: instance.routing.announced(),
         peers,
+        tells_status: shared.describe.get().is_some(),
         ..Card::default()
     };
     instance.neighbours.with(|it| it.set_card(card));

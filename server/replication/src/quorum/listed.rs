@@ -10,7 +10,7 @@ use super::request::ASK_TIMEOUT;
 use crate::links::Links;
 use crate::node::Node;
 use std::sync::Arc;
-use tandem_instance::caller::{ask_status, call};
+use tandem_instance::caller::call;
 use tandem_instance::identity::Target;
 use tandem_link::quorum::{Defeat, Nomination, QuorumError};
 use tandem_proto::admin::AdminCommand;
@@ -50,13 +50,13 @@ fn has_voted(status: &InstanceStatus) -> bool {
 
 impl Roll {
     /// Asks all listed instances, including this one.
-    pub async fn call(node: &dyn Node) -> Self {
-        let listed = node.instance().config.read().sync_voters.clone();
+    pub async fn call(links: &Links) -> Self {
+        let listed = links.shared.instance.config.read().sync_voters.clone();
         let mut asked = JoinSet::new();
         for (at, target) in listed.into_iter().enumerate() {
-            let instance = Arc::clone(node.instance());
+            let peers = links.peers();
             asked.spawn(async move {
-                let status = ask_status(&instance, &target, ASK_TIMEOUT).await;
+                let status = peers.ask(&target, ASK_TIMEOUT).await;
                 (at, target, status.filter(|it| it.can_vote))
             });
         }
@@ -192,6 +192,14 @@ impl Roll {
         Ok(voters)
     }
 
+    /// Appends why each silent address has not answered.
+    fn with_errors(&self, text: String, links: &Links) -> String {
+        let peers = links.peers();
+        let errors = self.0.iter().filter_map(|(it, _)| peers.last_error(it));
+        let parts: Vec<String> = std::iter::once(text).chain(errors).collect();
+        parts.join("; ")
+    }
+
     /// Promotes this instance, and points the others at it. Nothing changes unless a majority has answered.
     pub async fn promote(
         &self,
@@ -233,7 +241,7 @@ impl Roll {
             epoch,
             voters: self
                 .voters(former.map_or(1, |it| it.version + 1), authority)
-                .map_err(Defeat::NoMajority)?,
+                .map_err(|text| Defeat::NoMajority(self.with_errors(text, links)))?,
             from: from
                 .filter(|target| Some(target) != first.as_ref())
                 .collect(),

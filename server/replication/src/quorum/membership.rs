@@ -81,7 +81,7 @@ impl Census {
         let is_amiss = !are_in_sync || lacks_priorities || !self.roll.shows(current);
         let is_due = self.begin_round(is_amiss, uptime_ms());
         if is_amiss && is_due {
-            self.roll = Roll::call(node).await;
+            self.roll = Roll::call(links).await;
             if !instance.quorum.is_bound() {
                 self.roll.seat_newcomers(node, self.term, &leader.voters)?;
             }

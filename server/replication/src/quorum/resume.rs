@@ -46,7 +46,7 @@ async fn resume(node: &Arc<dyn Node>, links: &Links) -> Result<(), PromotionErro
     let outcome = match instance.role.resumption(instance, may_found) {
         Resumption::Stay => return Ok(()),
         Resumption::Stand { epoch, .. } if instance.has_listed_voters() => {
-            let roll = Roll::call(&**node).await;
+            let roll = Roll::call(links).await;
             if roll.synced().epoch > epoch {
                 return give_up(&**node);
             }
@@ -69,7 +69,7 @@ async fn resume(node: &Arc<dyn Node>, links: &Links) -> Result<(), PromotionErro
             promote(node, links, turn, nomination, COLLECT_TIMEOUT).await
         }
         Resumption::Found => {
-            let roll = Roll::call(&**node).await;
+            let roll = Roll::call(links).await;
             if roll.synced() > Term::default() || roll.has_epoch_above(meta.epoch) {
                 return give_up(&**node);
             }

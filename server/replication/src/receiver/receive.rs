@@ -14,7 +14,7 @@ use crate::exchanges::questions;
 use crate::handshake::authenticate::{HandshakeError, SourceInfo, introduce};
 use crate::handshake::messages::{Adoption, Agreed, hello};
 use crate::handshake::rivals;
-use crate::peers::call_transport::{card_only, connect_and_send};
+use crate::peers::call_transport::{card_only, send_over};
 use crate::state::refill::Refill;
 use crate::state::shared::{PING_PERIOD, Settings, Shared};
 use crate::state::upstream::Upstream;
@@ -201,7 +201,7 @@ async fn session(
 /// link, which breaks if the address changes hands afterwards. An earlier release has no card, and passes.
 async fn check_source(shared: &Shared, upstream: &Upstream) -> Result<(), Failure> {
     let target = &upstream.wanted.target;
-    let Some(reply) = connect_and_send(shared, target, &card_only(shared)).await? else {
+    let Some(reply) = send_over(shared, target, &mut None, &card_only(shared)).await? else {
         return Ok(());
     };
     let neighbours = &shared.instance.neighbours;

@@ -9,9 +9,7 @@ use crate::node::Node;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_instance::Instance;
 use tandem_instance::base::machine::uptime_ms;
-use tandem_instance::caller::ask_status;
 use tandem_link::role::known_epoch;
 use tandem_link::routing::VoterView;
 use tandem_link::tenure::Finding;
@@ -51,16 +49,18 @@ pub async fn run(node: Arc<dyn Node>) {
 }
 
 fn ask_all(
-    instance: &Arc<Instance>,
+    node: &dyn Node,
     targets: BTreeSet<Address>,
 ) -> JoinSet<Option<(Address, InstanceStatus)>> {
+    let instance = node.instance();
     let limit = Duration::from_millis(instance.tenure.with(|it| it.check_timeout_ms()));
     let mut questions = JoinSet::new();
+    let links = node.links().expect("checks begin after the links");
     for target in targets {
         let instance = Arc::clone(instance);
+        let peers = links.peers();
         questions.spawn(async move {
-            let status = ask_status(&instance, &target, limit).await?;
-            // The address of a pod can belong to another data set by now.
+            let status = peers.ask(&target, limit).await?;
             (status.cluster_id == instance.meta().cluster_id).then_some((target, status))
         });
     }
@@ -82,7 +82,7 @@ async fn check_as_voter(node: &dyn Node, view: &VoterView, asked_ms: u64) {
     let targets = neighbours
         .map(|it| it.address)
         .chain(meta.other_addresses());
-    let mut questions = ask_all(instance, targets.collect());
+    let mut questions = ask_all(node, targets.collect());
     let mut answered = vec![meta.instance_id];
     while let Some(answer) = questions.join_next().await {
         let Ok(Some((address, status))) = answer else {
@@ -104,7 +104,7 @@ async fn check_as_voter(node: &dyn Node, view: &VoterView, asked_ms: u64) {
 async fn check(node: &dyn Node, asked_ms: u64) {
     let instance = node.instance();
     let meta = instance.meta();
-    let mut questions = ask_all(instance, meta.other_addresses().collect());
+    let mut questions = ask_all(node, meta.other_addresses().collect());
     let conclude = |finding| {
         if instance.meta().incarnation == meta.incarnation {
             instance.tenure.with(|it| it.checked(asked_ms, finding));

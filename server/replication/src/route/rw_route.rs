@@ -2,12 +2,12 @@
 //! rules.
 
 use crate::node::Node;
+use crate::peers::Peers;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::base::machine::uptime_ms;
-use tandem_instance::caller::ask_status;
 use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::routing::{DRAIN_MS, Inheritance, Surroundings, VoterView};
 use tandem_proto::Address;
@@ -154,13 +154,13 @@ async fn inherit(node: Arc<dyn Node>, mut attempt: Inheritance) {
     while !attempt.has_expired(uptime_ms()) {
         for address in found.drain(..) {
             if asked.len() < TARGETS_MAX && asked.insert(address.clone()) {
-                questions.spawn(ask(Arc::clone(instance), address, 0));
+                questions.spawn(ask(links.peers(), address, 0));
             }
         }
         let Some(Ok((address, asked_ms, answer))) = questions.join_next().await else {
             return;
         };
-        questions.spawn(ask(Arc::clone(instance), address.clone(), DRAIN_MS + 5));
+        questions.spawn(ask(links.peers(), address.clone(), DRAIN_MS + 5));
         // The address of a pod can belong to another data set by now.
         if let Some(answer) = answer.filter(|it| it.cluster_id == meta.cluster_id) {
             learn_from(&*node, &address, &answer);
@@ -202,12 +202,12 @@ fn members_of_hub(status: &InstanceStatus) -> Vec<Address> {
 
 /// Returns the address, the time of the question, and the answer.
 async fn ask(
-    instance: Arc<Instance>,
+    peers: Peers,
     address: Address,
     delay_ms: u64,
 ) -> (Address, u64, Option<InstanceStatus>) {
     sleep(Duration::from_millis(delay_ms)).await;
     let asked_ms = uptime_ms();
-    let answer = Box::pin(ask_status(&instance, &address, QUESTION_TIMEOUT)).await;
+    let answer = peers.ask(&address, QUESTION_TIMEOUT).await;
     (address, asked_ms, answer)
 }

@@ -6,6 +6,7 @@ use super::client_state::ClientState;
 use super::clones::Runs;
 use super::downstream::Downstream;
 use super::outbox::Waiting;
+use super::peer_table::PeerTable;
 use super::repair_state::RepairState;
 use super::reservations;
 use super::scan;
@@ -15,8 +16,8 @@ use super::voter_links::VoterLinks;
 use crate::transport::wire::WireError;
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_config::{AppendFsync, LinkSecrets, OnLostPlace};
 use tandem_instance::Instance;
@@ -36,9 +37,12 @@ use tandem_link::source::Receiver;
 use tandem_link::source::{BatchSizes, SourceSettings};
 use tandem_lock::{Mutex, order};
 use tandem_merge::Origin;
-use tandem_proto::status::LinkKind;
+use tandem_proto::status::{InstanceStatus, LinkKind};
 use tandem_store::{Lsn, StoreError};
 use tokio::sync::Notify;
+
+/// Returns the status of this instance, for the others that call it.
+pub type Describe = Box<dyn Fn() -> Option<InstanceStatus> + Send + Sync>;
 
 pub struct Shared {
     pub instance: Arc<Instance>,
@@ -73,6 +77,9 @@ pub struct Shared {
     pub refills: AtomicU64,
     pub(crate) repair: RepairState,
     pub(crate) calls: CallState,
+    pub(crate) peer_table: PeerTable,
+    /// Not set in the relay of `tandem hub`, which has no status.
+    pub describe: OnceLock<Describe>,
     pub(crate) upgrade: Upgrade,
     /// Size of the copies that have restored damaged ranges.
     pub repaired_bytes: AtomicU64,
@@ -148,6 +155,8 @@ impl Shared {
             refills: AtomicU64::default(),
             repair: RepairState::default(),
             calls: CallState::new(),
+            peer_table: PeerTable::default(),
+            describe: OnceLock::new(),
             repaired_bytes: AtomicU64::default(),
             cut_until_ms: AtomicU64::new(0),
             refusals: LogLimiter::new(),
