@@ -1,8 +1,13 @@
 //! The side of a link that accepts, and sends records.
+//!
+//! ```text
+//! accept ─▶ sender ─▶ round ─▶ hear
+//!           direct ───┘              on an I/O thread, for the replicas of a leader
+//! ```
 
 pub mod accept;
 pub mod direct;
-pub mod hear;
-pub mod send;
-pub(crate) mod voter_io;
-pub(crate) mod voter_task;
+mod error;
+mod hear;
+mod round;
+pub(crate) mod sender;

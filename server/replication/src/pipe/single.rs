@@ -4,11 +4,11 @@
 use super::pieces::SentPiece;
 use crate::handshake::messages::{Adoption, Agreed, hello};
 use crate::receiver::receive::pull;
-use crate::source::hear::read_receiver;
-use crate::source::send::send_frames;
+use crate::source::sender::Sender;
 use crate::state::downstream::Downstream;
 use crate::state::shared::{Settings, Shared};
 use crate::state::upstream::{LinkSpec, Upstream};
+use crate::transport::medium::Medium;
 use crate::transport::wire::{read_frame, write_message};
 use anyhow::{Result, bail};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -111,11 +111,9 @@ pub async fn send(
         SourceSession::begin(store, endpoint, &receiver, said, settings.source, now())?;
     session.exclude_other_databases();
     attached(&receiver);
-    let (mut reading, mut writing) = tokio::io::split(pipe);
-    tokio::select! {
-        ended = send_frames(shared, settings, &downstream, &mut session, &mut writing) => ended?,
-        ended = read_receiver(shared, settings, &downstream, &mut reading) => ended?,
-    }
+    let downstream = Arc::new(downstream);
+    let mut sender = Sender::new(shared, settings, &downstream, session, Medium::Pipe(pipe));
+    Box::pin(sender.run()).await?;
     bail!("{name} has ended the session; see its status")
 }
 

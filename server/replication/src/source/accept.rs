@@ -1,8 +1,7 @@
 //! The source's side of links: listener, handshake, and one task per receiver.
 
-use super::hear::read_receiver;
-use super::send::{SendError, send_frames};
-use super::voter_task::VoterTask;
+use super::error::SendError;
+use super::sender::Sender;
 use crate::exchanges::audit;
 use crate::exchanges::overruled;
 use crate::handshake::authenticate::{HandshakeError, Purpose, accept_hello};
@@ -14,6 +13,7 @@ use crate::receiver::handover;
 use crate::repair;
 use crate::state::downstream::Downstream;
 use crate::state::shared::{Settings, Shared};
+use crate::transport::medium::Medium;
 use crate::transport::wire::{WireError, write_message};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -240,7 +240,7 @@ async fn serve_connection(
     let receiver = Arc::new(Receiver::new(hello, host, owner, now()));
     let said = (hello, welcome);
     let session = SourceSession::begin(store, endpoint, &receiver, said, settings.source, now());
-    let mut session = match session {
+    let session = match session {
         Ok(session) => session,
         Err(error) => {
             let message = Message::Bye {
@@ -251,20 +251,10 @@ async fn serve_connection(
     };
     let downstream = Downstream::new(&shared.instance, Arc::clone(&receiver), hello, Scope::All);
     let downstream = Arc::new(downstream);
-    if session.has_leader() {
-        let mut task = VoterTask::new(shared, &downstream, session, socket, settings.timeout)?;
-        let bye = attend(shared, &downstream, hello, answer, Box::pin(task.run())).await;
-        return task.end(&bye, BYE_TIMEOUT).await;
-    }
-    let (mut reading, mut writing) = tokio::io::split(socket);
-    let exchange = Box::pin(async {
-        tokio::select! {
-            ended = send_frames(shared, settings, &downstream, &mut session, &mut writing) => ended,
-            ended = read_receiver(shared, settings, &downstream, &mut reading) => ended.map_err(SendError::from),
-        }
-    });
-    let bye = attend(shared, &downstream, hello, answer, exchange).await;
-    write_message(&mut writing, &bye, BYE_TIMEOUT).await
+    let medium = Medium::accepted(socket)?;
+    let mut sender = Sender::new(shared, settings, &downstream, session, medium);
+    let bye = attend(shared, &downstream, hello, answer, Box::pin(sender.run())).await;
+    sender.end(&bye, BYE_TIMEOUT).await
 }
 
 /// Lists the receiver, and runs `exchange` with the link's other duties until one ends. Returns the last message.

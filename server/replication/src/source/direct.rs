@@ -1,7 +1,7 @@
 //! The part of an I/O thread in quorum mode: it sends the records that it has logged over the links that are lent, and
 //! reads the acks that its replies wait for. No other thread takes part in such a write.
 
-use super::voter_io::{User, receive_lent, send_lent};
+use super::round::{User, receive_lent, send_lent};
 use crate::state::shared::Shared;
 use crate::state::voter_links::{Loan, VoterLink};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};

@@ -2,15 +2,13 @@
 
 use crate::exchanges::overruled;
 use crate::state::downstream::Downstream;
-use crate::state::shared::{Settings, Shared};
-use crate::transport::wire::{WireError, read_frame};
-use tandem_instance::base::machine::now;
+use crate::state::shared::Shared;
+use crate::transport::wire::WireError;
 use tandem_link::freshness::Standing;
 use tandem_link::message::{CONFLICTS_WANTED, FRESHNESS_WANTED, STANDING};
 use tandem_link::source::MessageOutcome;
 use tandem_link::{Message, Now};
 use tandem_proto::status::LinkKind;
-use tokio::io::{AsyncRead, BufReader};
 
 /// Largest message of a receiver, in bytes: its version vector after a full resync.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
@@ -60,26 +58,4 @@ pub(crate) fn hear(
         shared.instance.logs.acknowledged.announce();
     }
     Ok(outcome)
-}
-
-/// Reads the messages of a receiver that follows no leader, and so commits nothing, until the link ends.
-pub(crate) async fn read_receiver(
-    shared: &Shared,
-    settings: &Settings,
-    downstream: &Downstream,
-    socket: &mut (impl AsyncRead + Unpin),
-) -> Result<(), WireError> {
-    let mut socket = BufReader::new(socket);
-    let mut buffer = Vec::new();
-    let timeout = settings.timeout;
-    loop {
-        read_frame(&mut socket, &mut buffer, MESSAGE_BYTES_MAX, timeout).await?;
-        let outcome = hear(shared, downstream, Message::decode(&buffer)?, now())?;
-        if outcome.may_send {
-            downstream.wake.notify_one();
-        }
-        if outcome.has_ended {
-            return Ok(());
-        }
-    }
 }

@@ -63,7 +63,9 @@ impl VoterLink {
 
     /// Lets other threads use the channel. The caller must then send once more, because a thread that has just written
     /// the log may not have seen the loan.
-    pub(crate) fn lend(&self, channel: Box<Channel>) {
+    pub(crate) fn lend(&self, mut channel: Box<Channel>) {
+        // Each ack would otherwise wake the runtime.
+        channel.line.medium.pause_watching();
         let mut slot = self.slot.lock();
         *slot = Some(channel);
         self.is_lent.store(true, SeqCst);
@@ -112,10 +114,14 @@ pub(crate) struct VoterLinks {
 
 impl VoterLinks {
     /// Adds a link, whose task has the channel.
-    pub(crate) fn add(&self, downstream: &Arc<Downstream>, line: &Line) -> Arc<VoterLink> {
+    pub(crate) fn add(
+        &self,
+        downstream: &Arc<Downstream>,
+        socket: &Arc<TcpStream>,
+    ) -> Arc<VoterLink> {
         let link = Arc::new(VoterLink {
             downstream: Arc::clone(downstream),
-            socket: Arc::clone(line.socket()),
+            socket: Arc::clone(socket),
             slot: Mutex::new(None),
             is_lent: AtomicBool::new(false),
         });

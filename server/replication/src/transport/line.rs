@@ -1,14 +1,10 @@
-//! An accepted connection that carries frames and never blocks. It belongs to no runtime, so any thread can use it.
+//! The source's end of a link, which carries frames and never blocks.
 
+use super::medium::Medium;
 use super::wire::WireError;
-use rustls::ServerConnection;
 use std::io::{self, Read, Write};
-use std::net::TcpStream;
-use std::sync::Arc;
-use tandem_instance::base::tls_session::TlsIo;
-use tandem_instance::socket::Socket;
+use std::task::{Context, Poll, ready};
 use tandem_link::message::{FRAME_HEAD, check_frame, frame_length};
-use tokio_rustls::TlsStream;
 
 /// Usual size of the input buffer. It grows with the received bytes of a larger frame.
 const INPUT_BYTES: usize = 32 << 10;
@@ -25,7 +21,7 @@ pub(crate) enum Arrival {
     Part,
 }
 
-/// A socket with its buffers.
+/// A socket or a pipe with its buffers.
 ///
 /// ```text
 /// input    │ consumed │ frames, and the beginning of one │ space │
@@ -33,11 +29,12 @@ pub(crate) enum Arrival {
 /// output   │ written  │ unsent │
 /// ```
 pub(crate) struct Line {
-    socket: Arc<TcpStream>,
-    tls: Option<ServerConnection>,
+    pub(crate) medium: Medium,
     input: Vec<u8>,
     consumed: usize,
     filled: usize,
+    /// Whether a wait has read bytes that no read has reported yet.
+    has_read_ahead: bool,
     output: Vec<u8>,
     written: usize,
 }
@@ -52,41 +49,43 @@ fn unless_blocked<T>(result: io::Result<T>) -> Result<Option<T>, WireError> {
 }
 
 impl Line {
-    /// Takes a connection out of the runtime.
-    pub(crate) fn new(socket: Socket) -> io::Result<Self> {
-        let (socket, tls) = match socket {
-            Socket::Left(socket) => (socket, None),
-            Socket::Right(TlsStream::Server(stream)) => {
-                let (socket, session) = stream.into_inner();
-                (socket, Some(session))
-            }
-            Socket::Right(TlsStream::Client(_)) => unreachable!("a source accepts its links"),
-        };
-        Ok(Self {
-            socket: Arc::new(socket.into_std()?),
-            tls,
+    pub(crate) fn new(medium: Medium) -> Self {
+        Self {
+            medium,
             input: vec![0; INPUT_BYTES],
             consumed: 0,
             filled: 0,
+            has_read_ahead: false,
             output: Vec::new(),
             written: 0,
-        })
+        }
     }
 
-    /// Returns the socket, for waiting until it is ready.
-    pub(crate) fn socket(&self) -> &Arc<TcpStream> {
-        &self.socket
+    /// Waits until there may be input.
+    pub(crate) fn poll_input(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.make_room();
+        let count = ready!(
+            self.medium
+                .poll_input(context, &mut self.input[self.filled..])
+        )?;
+        self.filled += count;
+        self.has_read_ahead |= count > 0;
+        Poll::Ready(Ok(()))
+    }
+
+    /// Waits until a flush may get further.
+    pub(crate) fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.written += ready!(self.medium.poll_room(context, &self.output[self.written..]))?;
+        Poll::Ready(Ok(()))
     }
 
     /// Reads once. The end of the connection is an error.
     pub(crate) fn read(&mut self) -> Result<Arrival, WireError> {
+        if std::mem::take(&mut self.has_read_ahead) {
+            return Ok(Arrival::All);
+        }
         self.make_room();
-        let mut socket = &*self.socket;
-        let space = &mut self.input[self.filled..];
-        let read = match &mut self.tls {
-            None => socket.read(space),
-            Some(session) => TlsIo { session, socket }.read(space),
-        };
+        let read = self.medium.read(&mut self.input[self.filled..]);
         match unless_blocked(read)? {
             None => Ok(Arrival::Nothing),
             Some(0) => Err(WireError::Io(io::ErrorKind::UnexpectedEof.into())),
@@ -150,13 +149,8 @@ impl Line {
 
     /// Writes as much as the socket takes. Returns whether that was everything.
     pub(crate) fn flush(&mut self) -> Result<bool, WireError> {
-        let mut socket = &*self.socket;
         while let unsent @ [_, ..] = &self.output[self.written..] {
-            let written = match &mut self.tls {
-                None => socket.write(unsent),
-                Some(session) => TlsIo { session, socket }.write(unsent),
-            };
-            match unless_blocked(written)? {
+            match unless_blocked(self.medium.write(unsent))? {
                 None => return Ok(false),
                 Some(0) => return Err(WireError::Io(io::ErrorKind::WriteZero.into())),
                 Some(count) => self.written += count,
@@ -165,9 +159,6 @@ impl Line {
         self.output.clear();
         self.output.shrink_to(OUTPUT_KEPT_BYTES);
         self.written = 0;
-        let Some(session) = &mut self.tls else {
-            return Ok(true);
-        };
-        Ok(unless_blocked(TlsIo { session, socket }.flush())?.is_some())
+        Ok(unless_blocked(self.medium.flush())?.is_some())
     }
 }

@@ -1,8 +1,6 @@
 //! A connection for whose bytes either the runtime waits, or a thread to which it is *lent*.
-//!
-//! The runtime wakes up for every packet on a socket that it watches, even if no task reads it. A lent socket is
-//! therefore not registered with it, unless a write has to wait.
 
+use super::watcher::Watcher;
 use rustls::Connection;
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::TcpStream;
@@ -28,10 +26,7 @@ pub(crate) struct SharedStream(pub(crate) Arc<SharedSocket>);
 struct State {
     tcp: Tcp,
     tls: Option<Connection>,
-    /// A second descriptor of the socket, while the runtime watches it.
-    watched: Option<tokio::net::TcpStream>,
-    /// That descriptor at other times. It is kept, because no other one may be free later.
-    unwatched: Option<TcpStream>,
+    watcher: Watcher,
     /// Whether a read that has to wait leaves it to the borrower to poll it again.
     is_lent: bool,
     is_write_blocked: bool,
@@ -71,15 +66,14 @@ impl SharedSocket {
                 (stream, Some(Connection::Server(tls)))
             }
         };
-        let stream = stream.into_std()?;
+        let stream = Arc::new(stream.into_std()?);
         Ok(Self(Mutex::new(State {
-            unwatched: Some(stream.try_clone()?),
+            watcher: Watcher::new(&stream)?,
             tcp: Tcp {
-                stream: Arc::new(stream),
+                stream,
                 is_drained: false,
             },
             tls,
-            watched: None,
             is_lent: false,
             is_write_blocked: false,
         })))
@@ -93,10 +87,8 @@ impl SharedSocket {
         if !state.is_lent {
             return None;
         }
-        if !state.is_write_blocked
-            && let Some(watched) = state.watched.take()
-        {
-            state.unwatched = watched.into_std().ok();
+        if !state.is_write_blocked {
+            state.watcher.pause();
         }
         Some(Arc::clone(&state.tcp.stream))
     }
@@ -141,24 +133,6 @@ impl State {
         }
     }
 
-    /// Waits in the runtime until the socket has become ready, and consumes that report.
-    fn poll_ready(&mut self, context: &mut Context<'_>, wanted: Interest) -> Poll<io::Result<()>> {
-        let watched = if let Some(watched) = self.watched.take() {
-            watched
-        } else {
-            let copy = || self.tcp.stream.try_clone();
-            tokio::net::TcpStream::from_std(self.unwatched.take().map_or_else(copy, Ok)?)?
-        };
-        let watched = self.watched.insert(watched);
-        if wanted.is_readable() {
-            ready!(watched.poll_read_ready(context))?;
-        } else {
-            ready!(watched.poll_write_ready(context))?;
-        }
-        drop(watched.try_io(wanted, || Err::<(), _>(ErrorKind::WouldBlock.into())));
-        Poll::Ready(Ok(()))
-    }
-
     fn poll_output<T>(
         &mut self,
         context: &mut Context<'_>,
@@ -170,7 +144,7 @@ impl State {
             if !self.is_write_blocked {
                 return Poll::Ready(written);
             }
-            ready!(self.poll_ready(context, Interest::WRITABLE))?;
+            ready!(self.watcher.poll_ready(context, Interest::WRITABLE))?;
         }
     }
 }
@@ -198,7 +172,7 @@ impl AsyncRead for SharedStream {
                 if state.is_lent {
                     return Poll::Pending;
                 }
-                ready!(state.poll_ready(context, Interest::READABLE))?;
+                ready!(state.watcher.poll_ready(context, Interest::READABLE))?;
                 state.tcp.is_drained = false;
             }
         })

@@ -1,23 +1,25 @@
-//! The task of a link to a replica of the leader. It owns the channel, or lends it to the I/O threads and does on a
-//! timer what they leave undone, so that neither the lease nor a record depends on an I/O thread.
+//! The task that sends records to a receiver, and handles its messages.
+//!
+//! The link to a replica of the leader can be lent to the I/O threads. The task then does on a timer what they leave
+//! undone, so that neither the lease nor a record depends on an I/O thread. Other links are not lent: no reply waits for
+//! their acks, so sending would only take the I/O threads' time from clients.
 
-use super::send::SendError;
-use super::voter_io::{User, receive, receive_lent, send, send_lent};
+use super::error::SendError;
+use super::round::{User, receive, receive_lent, send, send_lent};
 use crate::state::downstream::Downstream;
-use crate::state::shared::{PING_PERIOD, Shared};
+use crate::state::shared::{PING_PERIOD, Settings, Shared};
 use crate::state::voter_links::{Channel, Loan, VoterLink};
 use crate::transport::line::Line;
+use crate::transport::medium::Medium;
 use crate::transport::wire::{WireError, within};
-use std::io;
-use std::net::{Shutdown, TcpStream};
+use std::future::poll_fn;
+use std::net::Shutdown;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 use tandem_instance::base::machine::{now, uptime_ms};
-use tandem_instance::socket::Socket;
 use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::{Message, SourceSession};
-use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 use tokio::time::sleep;
@@ -51,7 +53,7 @@ enum Served {
 }
 
 /// Drives one link. Dropping it closes the connection.
-pub(crate) struct VoterTask<'s> {
+pub(crate) struct Sender<'s> {
     driver: Driver<'s>,
     /// `None` while the channel is lent.
     owned: Option<Box<Channel>>,
@@ -60,8 +62,14 @@ pub(crate) struct VoterTask<'s> {
 /// The state of the task besides the channel. All times are uptimes.
 struct Driver<'s> {
     shared: &'s Shared,
-    link: Arc<VoterLink>,
+    downstream: Arc<Downstream>,
+    /// Present if the channel can be lent.
+    link: Option<Arc<VoterLink>>,
     timeout: Duration,
+    /// See [`Settings::gather_time`].
+    gather_time: Option<Duration>,
+    /// Size of the output when the socket last had no room.
+    unsent_bytes: usize,
     /// When the next ping is due. A loan ends then, which also lets the timeouts be checked.
     tick_ms: u64,
     /// When the socket last took bytes, or had none to take.
@@ -72,9 +80,11 @@ struct Driver<'s> {
     awaited_until_ms: u64,
 }
 
-impl Drop for VoterTask<'_> {
+impl Drop for Sender<'_> {
     fn drop(&mut self) {
-        let link = &self.driver.link;
+        let Some(link) = &self.driver.link else {
+            return;
+        };
         drop(link.reclaim());
         self.driver.shared.voter_links.remove(link);
         // The I/O threads keep the descriptor open until their next turn.
@@ -82,21 +92,24 @@ impl Drop for VoterTask<'_> {
     }
 }
 
-impl<'s> VoterTask<'s> {
-    /// Takes over a connection after its handshake. It fails if either direction does not move for `timeout`.
+impl<'s> Sender<'s> {
+    /// Takes over a link after its handshake. It fails if either direction does not move for the timeout.
     pub(crate) fn new(
         shared: &'s Shared,
+        settings: &Settings,
         downstream: &Arc<Downstream>,
         session: SourceSession,
-        socket: Socket,
-        timeout: Duration,
-    ) -> io::Result<Self> {
-        let line = Line::new(socket)?;
+        medium: Medium,
+    ) -> Self {
         let now_ms = uptime_ms();
+        let to_lend = medium.socket().filter(|_| session.has_leader());
         let driver = Driver {
             shared,
-            link: shared.voter_links.add(downstream, &line),
-            timeout,
+            downstream: Arc::clone(downstream),
+            link: to_lend.map(|socket| shared.voter_links.add(downstream, socket)),
+            timeout: settings.timeout,
+            gather_time: settings.gather_time,
+            unsent_bytes: 0,
             tick_ms: now_ms + PING_PERIOD.as_millis() as u64,
             flushed_ms: now_ms,
             rests_until_ms: 0,
@@ -104,32 +117,33 @@ impl<'s> VoterTask<'s> {
             awaited_until_ms: 0,
         };
         let channel = Channel {
-            line,
+            line: Line::new(medium),
             session,
             heard_ms: now_ms,
             read_ms: now_ms,
             sent_ms: now_ms,
         };
         let owned = Some(Box::new(channel));
-        Ok(Self { driver, owned })
+        Self { driver, owned }
     }
 
     /// Sends and receives until the link ends.
     pub(crate) async fn run(&mut self) -> Result<(), SendError> {
         loop {
-            let channel = own(&mut self.owned, &self.driver.link);
+            let channel = own(&mut self.owned, self.driver.link.as_deref());
             if self.driver.serve(channel).await? == Served::ReceiverLeft {
                 return Ok(());
             }
             let channel = self.owned.take().expect("the task has served it");
-            self.driver.link.lend(channel);
+            let link = self.driver.link.clone().expect("it can be lent");
+            link.lend(channel);
             // A thread with waiting replies has to add the socket to those that it watches.
             self.driver
                 .shared
                 .instance
                 .logs
                 .announce_committed_if_awaited();
-            self.driver.supervise().await;
+            self.driver.supervise(&link).await;
         }
     }
 
@@ -139,43 +153,35 @@ impl<'s> VoterTask<'s> {
         last: &Message<'_>,
         timeout: Duration,
     ) -> Result<(), WireError> {
-        let line = &mut own(&mut self.owned, &self.driver.link).line;
+        let line = &mut own(&mut self.owned, self.driver.link.as_deref()).line;
         line.queue(|out| {
             last.encode(out);
             Ok::<_, WireError>(())
         })?;
-        let socket = register(line.socket())?;
         while !line.flush()? {
-            within(timeout, socket.writable()).await??.clear_ready();
+            within(timeout, poll_fn(|context| line.poll_room(context))).await??;
         }
         Ok(())
     }
 }
 
 /// Returns the channel, and ends its loan if necessary.
-fn own<'c>(owned: &'c mut Option<Box<Channel>>, link: &VoterLink) -> &'c mut Channel {
-    owned.get_or_insert_with(|| link.reclaim().expect("the channel is owned or lent"))
-}
-
-/// Makes the runtime watch a socket, until the result is dropped.
-#[expect(unsafe_code, reason = "Tokio's own sockets cannot share a descriptor")]
-fn register(socket: &Arc<TcpStream>) -> Result<AsyncFd<Arc<TcpStream>>, WireError> {
-    // SAFETY: the result owns a reference to the socket, whose descriptor therefore stays open and the same.
-    let registered = unsafe { AsyncFd::register(Arc::clone(socket)) };
-    registered.map_err(|error| WireError::Io(error.into()))
+fn own<'c>(owned: &'c mut Option<Box<Channel>>, link: Option<&VoterLink>) -> &'c mut Channel {
+    owned.get_or_insert_with(|| {
+        link.and_then(VoterLink::reclaim)
+            .expect("the channel is owned or lent")
+    })
 }
 
 impl Driver<'_> {
     /// Serves the channel until it can be lent.
     async fn serve(&mut self, channel: &mut Channel) -> Result<Served, SendError> {
-        // The socket is registered only here, because each ack would otherwise wake the runtime.
-        let mut registered = None;
         let mut may_read = true;
         self.flushed_ms = uptime_ms();
         loop {
             let mut has_input = false;
             if may_read || self.is_overdue(channel.heard_ms) {
-                let received = receive(self.shared, &self.link.downstream, channel, User::Owner)?;
+                let received = receive(self.shared, &self.downstream, channel, User::Owner)?;
                 if received.has_ended {
                     return Ok(Served::ReceiverLeft);
                 }
@@ -194,20 +200,15 @@ impl Driver<'_> {
             if matches!(need, Need::Records(_)) && self.may_lend(uptime_ms()) {
                 return Ok(Served::CanLend);
             }
-            let socket = match registered.take() {
-                Some(socket) => socket,
-                None => register(&self.link.socket)?,
-            };
-            may_read = self.wait(&socket, &mut channel.session, need).await?;
-            registered = Some(socket);
+            may_read = self.wait(channel, need).await?;
         }
     }
 
     /// Sends the next frames, unless earlier ones are unsent or the voter rests.
     fn send_due(&mut self, channel: &mut Channel) -> Result<Need, SendError> {
-        let unsent_bytes = channel.line.unsent_bytes();
         if !channel.line.flush()? {
-            if channel.line.unsent_bytes() < unsent_bytes {
+            let unsent_bytes = channel.line.unsent_bytes();
+            if unsent_bytes < std::mem::replace(&mut self.unsent_bytes, unsent_bytes) {
                 self.flushed_ms = uptime_ms();
             } else if self.is_overdue(self.flushed_ms) {
                 return Err(WireError::Silent(self.timeout).into());
@@ -215,7 +216,7 @@ impl Driver<'_> {
             return Ok(Need::Room);
         }
         let now_ms = uptime_ms();
-        let is_spare = !self.is_awaited(now_ms) && self.link.downstream.receiver.is_spare();
+        let is_spare = !self.is_awaited(now_ms) && self.downstream.receiver.is_spare();
         if is_spare && now_ms < self.rests_until_ms {
             return Ok(Need::Rest(self.rests_until_ms - now_ms));
         }
@@ -227,8 +228,9 @@ impl Driver<'_> {
                 Ok::<_, SendError>(())
             })?;
         }
-        let sent = send(self.shared, &self.link.downstream, channel, User::Owner)?;
+        let sent = send(self.shared, &self.downstream, channel, User::Owner)?;
         self.flushed_ms = uptime_ms();
+        self.unsent_bytes = channel.line.unsent_bytes();
         if (1..SPARE_BYTES_MAX).contains(&sent.batch_bytes) {
             self.rests_until_ms = self.flushed_ms + SPARE_PERIOD_MS;
         }
@@ -237,43 +239,58 @@ impl Driver<'_> {
         } else if sent.has_more {
             Need::Nothing
         } else {
-            Need::Records(sent.wait_ms)
+            let until_tick_ms = self.tick_ms.saturating_sub(self.flushed_ms);
+            Need::Records(sent.wait_ms.unwrap_or(until_tick_ms))
         })
     }
 
     /// Waits for what is needed, or for input. Returns whether there may be input.
-    async fn wait(
-        &self,
-        socket: &AsyncFd<Arc<TcpStream>>,
-        session: &mut SourceSession,
-        need: Need,
-    ) -> Result<bool, WireError> {
-        let (interest, wait_ms) = match need {
-            Need::Nothing => (Interest::READABLE, 0),
-            Need::Room => (Interest::READABLE | Interest::WRITABLE, BEACON_PERIOD_MS),
-            Need::Rest(ms) | Need::Records(ms) => (Interest::READABLE, ms),
+    async fn wait(&self, channel: &mut Channel, need: Need) -> Result<bool, WireError> {
+        let Channel { line, session, .. } = channel;
+        let wait_ms = match need {
+            Need::Nothing => 0,
+            Need::Room => BEACON_PERIOD_MS,
+            Need::Rest(ms) | Need::Records(ms) => ms,
         };
-        let instance = &self.shared.instance;
-        // The borrow is mutable, so that the scan need not be `Sync`.
-        let is_ready = move || session.is_ready(&instance.store);
-        let has_records = instance.logs.written.until(is_ready);
-        tokio::select! {
-            ready = socket.ready(interest) => {
-                ready?.clear_ready();
-                return Ok(true);
-            }
-            () = has_records, if matches!(need, Need::Records(_)) => {}
-            () = self.link.downstream.wake.notified() => {}
-            () = sleep(Duration::from_millis(wait_ms)) => {}
+        let is_movable = poll_fn(|context| match line.poll_input(context) {
+            Poll::Pending if need == Need::Room => line.poll_room(context),
+            input => input,
+        });
+        let wants_records = matches!(need, Need::Records(_));
+        let has_input = tokio::select! {
+            ready = is_movable => ready.map(|()| true)?,
+            () = self.until_records(session), if wants_records => false,
+            () = self.downstream.wake.notified() => false,
+            () = sleep(Duration::from_millis(wait_ms)) => false,
+        };
+        if wants_records && let Some(time) = self.gather_time {
+            sleep(time).await;
         }
-        Ok(false)
+        Ok(has_input)
+    }
+
+    /// Waits until the session may have records to send. The borrow is mutable, so that its scan need not be `Sync`.
+    async fn until_records(&self, session: &mut SourceSession) {
+        let instance = &self.shared.instance;
+        // Only a replica of the leader gets records before they are committed.
+        let progress = if session.has_leader() {
+            &instance.logs.written
+        } else {
+            &instance.logs.readable
+        };
+        // With `gather_time`, any signal ends the wait, or else each write to another database would wake it.
+        let gathers = self.gather_time.is_some();
+        let mut is_signalled = false;
+        let is_due = move || {
+            std::mem::replace(&mut is_signalled, gathers) || session.is_ready(&instance.store)
+        };
+        progress.until(is_due).await;
     }
 
     /// Does the work that the I/O threads leave, until the loan ends: batches for a spare voter, records of other
     /// threads, beacons, and acks that no reply waits for.
-    async fn supervise(&mut self) {
+    async fn supervise(&mut self, link: &VoterLink) {
         let shared = self.shared;
-        let link = Arc::clone(&self.link);
         let downstream = &*link.downstream;
         let mut is_woken = true;
         loop {
@@ -304,9 +321,10 @@ impl Driver<'_> {
     }
 
     fn may_lend(&mut self, now_ms: u64) -> bool {
-        self.shared.voter_links.is_busy(now_ms)
+        self.link.is_some()
+            && self.shared.voter_links.is_busy(now_ms)
             && !self.is_awaited(now_ms)
-            && self.link.downstream.receiver.has_voted()
+            && self.downstream.receiver.has_voted()
     }
 
     /// Whether a client has lately waited for acks with `WAIT`.

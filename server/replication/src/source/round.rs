@@ -1,7 +1,7 @@
-//! One round of sending or receiving on a link to a replica of the leader, on any thread.
+//! One round of sending or receiving on the source's side of a link, on any thread.
 
+use super::error::SendError;
 use super::hear::{MESSAGE_BYTES_MAX, hear};
-use super::send::SendError;
 use crate::state::downstream::Downstream;
 use crate::state::shared::Shared;
 use crate::state::voter_links::{Channel, Loan};
@@ -36,8 +36,8 @@ pub(crate) struct Sent {
     pub(crate) has_more: bool,
     /// Whether the socket has taken everything.
     pub(crate) is_flushed: bool,
-    /// Time until a beacon or a commit point may be due.
-    pub(crate) wait_ms: u64,
+    /// Time until a beacon or a commit point may be due, if the receiver follows a leader.
+    pub(crate) wait_ms: Option<u64>,
 }
 
 /// The result of [`receive`].
@@ -71,13 +71,18 @@ pub(crate) fn send(
         if backlog == Backlog::OnDisk && user == User::Owner {
             block_in_place(|| session.step(store, time, out))?;
             time = now();
+            if !session.is_ready(store) {
+                backlog = Backlog::Empty;
+            }
         }
         let batch_bytes = out.len() - before;
         let has_messages = downstream.outbox.take(session, ROUND_BYTES_MAX, out);
         downstream.reports.take(session, out);
         let wait_ms = session.pulse(time, out)?;
-        // No write that follows `DEBUG CUT-LINKS` may reach a voter.
-        shared.check_not_cut()?;
+        if session.has_leader() {
+            // No write that follows `DEBUG CUT-LINKS` may reach a voter.
+            shared.check_not_cut()?;
+        }
         check_open(downstream)?;
         if out.len() > before {
             check_packing(store, downstream.version)?;
@@ -86,7 +91,7 @@ pub(crate) fn send(
             batch_bytes,
             has_more: has_messages || backlog != Backlog::Empty,
             is_flushed: false,
-            wait_ms: wait_ms.expect("the receiver follows a leader"),
+            wait_ms,
         })
     })?;
     sent.is_flushed = channel.line.flush()?;
