@@ -2,7 +2,7 @@
 //! thread.
 
 pub mod allowance;
-pub mod holds;
+pub mod background;
 pub mod inbox;
 pub mod listener;
 pub mod live;

@@ -1,6 +1,6 @@
 //! The instance: its identity, its databases, and the state that belongs to them.
 
-use crate::base::holds::Holds;
+use crate::base::background::{Background, Task, Work};
 use crate::base::machine::{Machine, uptime_ms};
 use crate::base::memory::Pressure;
 use crate::base::random::random_hex;
@@ -51,7 +51,7 @@ pub struct Instance {
     /// Memory pressure, which throttles writers.
     pub pressure: Pressure,
     /// The points at which tests hold background tasks.
-    pub holds: Holds,
+    background: Background,
     /// Certificates for clients and links.
     pub tls: Tls,
     /// Notifications about the progress of the logs.
@@ -164,7 +164,7 @@ impl Instance {
             succession: Succession::default(),
             clock,
             pressure: Pressure::default(),
-            holds: Holds::default(),
+            background: Background::default(),
             tls: Tls::default(),
             catalog: StoredCatalog::default(),
             logs: LogNotifier::default(),
@@ -320,6 +320,11 @@ impl Instance {
             }
             notified.await;
         }
+    }
+
+    /// Returns a background task.
+    pub fn work(&self, task: Task) -> Work<'_> {
+        self.background.work(task, &self.config)
     }
 
     /// Changes the identity, except for the role. The change is stored before other threads see it.

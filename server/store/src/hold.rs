@@ -59,6 +59,16 @@ impl HoldPoint {
         self.0.lock().begun >= step
     }
 
+    /// Returns the number of steps that have ever begun.
+    pub fn steps(&self) -> u64 {
+        self.0.lock().begun
+    }
+
+    /// Whether the task takes only the steps that it is allowed.
+    pub fn is_held(&self) -> bool {
+        self.0.lock().allowed.is_some()
+    }
+
     /// Lets the task run freely.
     pub fn release(&self) {
         self.0.lock().allowed = None;

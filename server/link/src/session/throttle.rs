@@ -1,4 +1,7 @@
 //! Bandwidth limit with bursts of up to a tenth of a second.
+//!
+//! It is apart from the bucket of the clients' writes, which many threads share and charge afterwards. This one belongs
+//! to a single link, and runs on the simulator's time too.
 
 /// A token bucket.
 #[derive(Debug, Clone, Default)]

@@ -13,7 +13,7 @@ use crate::state::sharing::{Edit, SHARED_SETTINGS};
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use tandem_config::Effect;
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 use tandem_proto::command::{CommandId, answer_command, write_help};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};
@@ -178,12 +178,13 @@ fn set(server: &Server, pairs: &[(&str, &str)], edits: &mut Vec<Edit>) -> Result
     Ok(effect)
 }
 
-const DEBUG_HELP: [&str; 12] = [
+const DEBUG_HELP: [&str; 13] = [
     "DEBUG <subcommand> [<arg> ...]. Subcommands are:",
     "CHECKPOINT: writes a checkpoint of all databases.",
     "CUT-LINKS milliseconds: interrupts replication, as a network partition would.",
     "DIGEST: returns a hash of all data.",
     "ERROR text: returns this error.",
+    "TASKS: lists the background tasks, with their progress.",
     "HOLD task: keeps a background task from running, for tests.",
     "LOG text: writes a line to the server's log.",
     "OBJECT key: describes how a key is stored.",
@@ -272,9 +273,10 @@ fn debug(
         },
         (b"hold", [task]) => return Ok(holds::hold(server, task, reply)),
         (b"step", [task]) => return Ok(holds::step(server, task, reply)),
+        (b"tasks", []) => holds::list(server, reply),
         (b"release", [task]) => holds::release(server, task, reply),
         (b"set-active-expire", [mode]) => {
-            let expiry = &server.instance.holds[Task::Expiry];
+            let expiry = server.instance.work(Task::Expiry).hold_point();
             if *mode == b"0" {
                 expiry.hold();
             } else {

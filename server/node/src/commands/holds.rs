@@ -1,9 +1,10 @@
-//! `DEBUG HOLD`, `STEP` and `RELEASE`, with which tests control background tasks.
+//! `DEBUG HOLD`, `STEP`, `RELEASE` and `TASKS`, with which tests control background tasks.
 
 use super::flow::Flow;
 use crate::state::server::Server;
+use std::fmt::Write;
 use std::time::{Duration, Instant};
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 use tandem_proto::reply::Reply;
 use tandem_store::hold::HoldPoint;
 
@@ -65,17 +66,33 @@ fn point_to_hold(server: &Server, name: &[u8], reply: &mut Reply<'_>) -> Option<
         task = task.name(),
         "background task held until DEBUG RELEASE"
     );
-    Some(server.instance.holds[task].clone())
+    Some(server.instance.work(task).hold_point().clone())
 }
 
 /// Lets a task run freely.
 pub(super) fn release(server: &Server, name: &[u8], reply: &mut Reply<'_>) {
     if let Some(task) = find(name, reply) {
         tracing::info!(task = task.name(), "background task released");
-        server.instance.holds[task].release();
+        server.instance.work(task).hold_point().release();
         server.upkeep.wake();
         reply.ok();
     }
+}
+
+/// Replies with a line for each task.
+pub(super) fn list(server: &Server, reply: &mut Reply<'_>) {
+    let mut text = String::new();
+    for task in Task::ALL {
+        let work = server.instance.work(task);
+        let point = work.hold_point();
+        let held = u8::from(point.is_held());
+        _ = write!(text, "{}:held={held},steps={}", task.name(), point.steps());
+        if let Some(rate) = work.rate() {
+            _ = write!(text, ",rate={rate},bytes={}", work.read_bytes());
+        }
+        text.push_str("\r\n");
+    }
+    reply.bulk(text.as_bytes());
 }
 
 /// Returns the task with this name, or replies with an error.

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tandem_config::{Eviction, EvictionOrder, EvictionPolicy};
+use tandem_instance::base::background::Task;
 use tandem_instance::base::log_limiter::LogLimiter;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::base::memory;
@@ -324,6 +325,9 @@ impl<'s> Cache<'s> {
         if limits.fill(left) <= allowed || candidates == 0 {
             return Ok(false);
         }
+        let Some(_step) = server.instance.work(Task::Eviction).begin() else {
+            return Ok(false);
+        };
         // Redis also compares with the best keys of earlier samples. Twice as many keys make up for that.
         let size = 2 * BATCH_KEYS as u64 * u64::from(limits.eviction.samples.clamp(1, 64));
         let (now, mut sample) = (server.instance.clock.now(), Vec::new());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tandem_store::background::lower_priority;
 
 use crate::state::server::Server;
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 
 /// Pause while no database has a step to run.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -16,7 +16,7 @@ pub(crate) fn run(server: &Server) {
     let mut pause = PAUSE;
     while server.upkeep.sleep(pause) {
         pause = PAUSE;
-        let Some(_step) = server.instance.holds[Task::Compaction].begin() else {
+        let Some(_step) = server.instance.work(Task::Compaction).begin() else {
             continue;
         };
         for database in server.instance.store.opened() {

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::freshness::Service;
 use tandem_instance::identity::{StoredRole, Target};
@@ -143,7 +143,7 @@ impl Scheduler<'_> {
             || instance.freshness.service() != Service::Open
             || instance.gate() != Gate::Open
             || instance.tenure.has_lapsed(uptime_ms());
-        if !is_held && let Some(_step) = instance.holds[Task::Expiry].begin() {
+        if !is_held && let Some(_step) = instance.work(Task::Expiry).begin() {
             let begun = Instant::now();
             let links = server.links().map(AsRef::as_ref);
             let notifier = &server.frontend.notifier;
@@ -202,7 +202,7 @@ impl Scheduler<'_> {
             database.review_origins(&instance.members_of(database.number));
         }
         instance.store.review_remnants();
-        if let Some(_step) = instance.holds[Task::Heartbeat].begin() {
+        if let Some(_step) = instance.work(Task::Heartbeat).begin() {
             let awaited = std::mem::take(&mut self.awaited).awaited;
             write_heartbeats(server, &awaited);
         }

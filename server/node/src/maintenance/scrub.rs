@@ -15,7 +15,9 @@ use tandem_store::database::ScrubStage;
 use tandem_store::disk::RealDisk;
 
 use crate::state::server::Server;
+use tandem_instance::base::background::{Task, Work};
 use tandem_instance::base::machine::wall_ms;
+use tandem_store::hold::RunningStep;
 
 const FILE: &str = "scrub.json";
 /// Shortest pause before each pass.
@@ -24,6 +26,8 @@ const PAUSE: Duration = Duration::from_secs(5);
 const REST_FACTOR: u64 = 3;
 /// Interval at which the place in a pass is stored.
 const SAVE_PERIOD: Duration = Duration::from_secs(1);
+/// Interval at which a held scrub looks for its next step.
+const HELD_PERIOD: Duration = Duration::from_millis(20);
 
 /// The place in a pass. Databases are verified in the order of their numbers.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
@@ -68,6 +72,7 @@ pub(crate) fn run(server: &Server) {
     lower_priority();
     let scrubber = Scrubber {
         server,
+        work: server.instance.work(Task::Scrub),
         path: server.instance.config.read().dir.join(FILE),
     };
     let stored = scrubber.load();
@@ -92,12 +97,13 @@ pub(crate) fn run(server: &Server) {
 
 struct Scrubber<'s> {
     server: &'s Server,
+    work: Work<'s>,
     path: PathBuf,
 }
 
 impl Scrubber<'_> {
     fn rate(&self) -> u64 {
-        self.server.instance.config.read().scrub_rate
+        self.work.rate().expect("the scrub has a rate")
     }
 
     /// Returns the progress of the last process. A damaged instance does not go on resting, because its files may have
@@ -125,6 +131,10 @@ impl Scrubber<'_> {
 
     /// Continues a pass until it ends, the server stops, or the scrub is turned off.
     fn resume(&self, from: Pass) -> Progress {
+        let mut step = self.next_step();
+        if step.is_none() {
+            return Progress::Pass(from);
+        }
         let begun = Instant::now();
         let worked_ms = || from.worked_ms + begun.elapsed().as_millis() as u64;
         let mut pass = from;
@@ -145,7 +155,13 @@ impl Scrubber<'_> {
                     self.store(Progress::Pass(pass));
                     saved_ms = pass.worked_ms;
                 }
-                self.pace(bytes)
+                self.pace(bytes)?;
+                drop(step.take());
+                step = self.next_step();
+                match step {
+                    Some(_) => ControlFlow::Continue(()),
+                    None => ControlFlow::Break(()),
+                }
             });
             if flow.is_break() {
                 return Progress::Pass(pass);
@@ -159,10 +175,22 @@ impl Scrubber<'_> {
         })
     }
 
+    /// Waits while the task is held. Returns `None` if the server stops.
+    fn next_step(&self) -> Option<RunningStep> {
+        loop {
+            if let Some(step) = self.work.begin() {
+                return Some(step);
+            }
+            if !self.server.upkeep.sleep(HELD_PERIOD) {
+                return None;
+            }
+        }
+    }
+
     /// Waits for as long as a read of this size may take.
     fn pace(&self, bytes: usize) -> ControlFlow<()> {
-        let share = (bytes as u64 * 1_000_000).checked_div(self.rate());
-        if share.is_some_and(|micros| self.server.upkeep.sleep(Duration::from_micros(micros))) {
+        let share = self.work.charge(bytes as u64);
+        if !self.work.is_off() && self.server.upkeep.sleep(share) {
             ControlFlow::Continue(())
         } else {
             ControlFlow::Break(())

@@ -16,6 +16,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tandem_config::DirectReads;
 use tandem_instance::Instance;
+use tandem_instance::base::background::Task;
 use tandem_instance::base::memory;
 use tandem_store::Unsaved;
 use tandem_store::disk::Space;
@@ -184,6 +185,12 @@ fn unload(
     target: usize,
     hand: &mut usize,
 ) -> usize {
+    if held <= target {
+        return held;
+    }
+    let Some(_step) = instance.work(Task::Unload).begin() else {
+        return held;
+    };
     // The slices of the current stripe that may hold clean objects, by database.
     let mut occupied = Vec::new();
     // Two rounds: the first clears the marks of recently used objects.

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_instance::Instance;
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::wall_ms;
 use tandem_instance::identity::StoredRole;
 use tandem_link::quorum::Gate;
@@ -57,7 +57,7 @@ pub(super) fn is_checkpoint_safe(instance: &Instance, database: &Database) -> bo
 
 /// Starts a checkpoint in a separate thread, unless one is in progress or has just failed.
 pub fn checkpoint(instance: &Instance, database: &Arc<Database>) {
-    let point = &instance.holds[Task::Checkpoint];
+    let point = instance.work(Task::Checkpoint).hold_point();
     if !database.is_ready_for_checkpoint() || !point.is_open() {
         return;
     }
@@ -95,7 +95,7 @@ impl Checkpoints {
         instance: &Instance,
         databases: impl Iterator<Item = &'d Arc<Database>>,
     ) {
-        let point = &instance.holds[Task::Checkpoint];
+        let point = instance.work(Task::Checkpoint).hold_point();
         let waiting = databases.filter(|one| one.is_ready_for_checkpoint());
         *self.queue.lock() = waiting.cloned().collect();
         for _ in Arc::strong_count(&self.queue)..=Self::THREADS {
@@ -137,7 +137,7 @@ fn write_checkpoint(database: &Database, point: &HoldPoint) {
 /// them.
 pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> Lsn, keep: Retention) {
     shorten_logs(instance);
-    let purge = instance.holds[Task::Purge].begin();
+    let purge = instance.work(Task::Purge).begin();
     for database in instance.store.opened() {
         if database.log.is_full() && database.flush_all().is_ok() {
             tracing::info!(

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant as Moment};
 use tandem_config::{Config, LINK_PORT_OFFSET};
 use tandem_instance::Instance;
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::Machine;
 use tandem_instance::identity::{Meta, Peer, StoredRole, Target};
 use tandem_link::Message;
@@ -180,7 +180,7 @@ impl Node {
 
     /// Returns the point at which it can be kept from beginning to send a full resync.
     pub(crate) fn full_resyncs(&self) -> &HoldPoint {
-        &self.instance.holds[Task::FullResync]
+        self.instance.work(Task::FullResync).hold_point()
     }
 
     /// Makes `other` its peer.

@@ -3,7 +3,7 @@
 use crate::support::{
     Site, assert_error, converged, primary_with_replica, until, wait_for_replica,
 };
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 use tandem_proto::status::LinkState;
 
 /// Lets the maintenance thread run all its other tasks, including those of each second.
@@ -93,11 +93,56 @@ fn a_step_that_another_client_withdraws_is_an_error() {
 #[test]
 fn an_unknown_task_is_refused_with_the_known_ones() {
     let site = Site::start(&[]);
-    let refusal = "ERR unknown task; use one of checkpoint, compaction, dial, expiry, full-resync, heartbeat, purge";
+    let refusal = "ERR unknown task; use one of audit, checkpoint, compaction, dial, eviction, expiry, full-resync, \
+                   heartbeat, purge, scrub, unload";
     site.client().expect(&[
         ("DEBUG HOLD sweep", refusal),
         ("DEBUG STEP sweep", refusal),
         ("DEBUG RELEASE sweep", refusal),
         ("DEBUG RELEASE Purge", "OK"),
     ]);
+}
+
+/// Returns a number of a task in `DEBUG TASKS`.
+fn progress(site: &Site, task: &str, field: &str) -> u64 {
+    let text = site.client().text(&["DEBUG", "TASKS"]);
+    let line = text
+        .lines()
+        .find_map(|it| it.strip_prefix(&format!("{task}:")));
+    let mut fields = line.unwrap().split(',');
+    let value = fields.find_map(|it| it.strip_prefix(&format!("{field}=")));
+    value.unwrap().parse().unwrap()
+}
+
+#[test]
+fn an_audit_compares_nothing_until_its_step() {
+    let (primary, replica) = primary_with_replica(&[]);
+    let mut audit = primary.hold("audit");
+    primary.client().ok(&["SET", "k", "v"]);
+    converged(&primary, &replica);
+    primary
+        .client()
+        .ok(&["CONFIG", "SET", "audit-rate", "1000000"]);
+    let_a_second_pass(&primary);
+    assert_eq!(progress(&primary, "audit", "held"), 1);
+    assert_eq!(progress(&primary, "audit", "rate"), 1_000_000);
+    assert_eq!(progress(&primary, "audit", "bytes"), 0);
+    audit.step().expect("a step");
+    assert_eq!(progress(&primary, "audit", "steps"), 1);
+    assert!(progress(&primary, "audit", "bytes") > 0);
+}
+
+#[test]
+fn a_scrub_reads_nothing_until_its_step() {
+    let site = Site::start(&[]);
+    let mut scrub = site.hold("scrub");
+    write_segments(&site);
+    site.client().ok(&["SAVE"]);
+    let before = progress(&site, "scrub", "bytes");
+    let_a_second_pass(&site);
+    assert_eq!(progress(&site, "scrub", "bytes"), before);
+    until("a step reads a file", || {
+        scrub.step().expect("a step");
+        progress(&site, "scrub", "bytes") > before
+    });
 }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 use tandem_config::Config;
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::Machine;
 use tandem_node::process::start::Running;
 use tandem_proto::status::InstanceStatus;
@@ -232,7 +232,7 @@ impl Site {
     /// Whether a held task has a step to take.
     pub(crate) fn is_stepping(&self, task: Task) -> bool {
         let server = self.running.as_ref().expect("it runs").server();
-        server.instance.holds[task].is_stepping()
+        server.instance.work(task).hold_point().is_stepping()
     }
 
     /// Returns how often its I/O threads have sent records to a voter themselves.

@@ -7,7 +7,7 @@ use crate::state::upstream::{LinkSpec, Upstream};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::now;
 use tandem_instance::base::random::random_u64;
 use tandem_instance::base::tasks::boxed;
@@ -115,7 +115,7 @@ pub(crate) fn begin(upstream: &Arc<Upstream>, shared: &Arc<Shared>) {
 async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64) {
     let mut backoff = Backoff::default();
     loop {
-        while shared.instance.holds[Task::Dial].begin().is_none() {
+        while shared.instance.work(Task::Dial).begin().is_none() {
             tokio::time::sleep(HELD_WAIT).await;
         }
         let Some(upstream) = upstream.upgrade() else {

@@ -21,7 +21,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_config::{AppendFsync, LinkSecrets, OnLostPlace};
 use tandem_instance::Instance;
-use tandem_instance::base::holds::Task;
+use tandem_instance::base::background::Task;
 use tandem_instance::base::live::LiveSet;
 use tandem_instance::base::log_limiter::LogLimiter;
 use tandem_instance::base::machine::{now, uptime_ms};
@@ -122,7 +122,7 @@ impl Shared {
         let reservations = reservations::load(&instance);
         let full_resyncs_max = instance.config.read().max_rsync_parallel_num as usize;
         let mut endpoint = Endpoint::new(random_u64(), reservations, full_resyncs_max);
-        endpoint.full_resyncs.hold_point = instance.holds[Task::FullResync].clone();
+        endpoint.full_resyncs.hold_point = instance.work(Task::FullResync).hold_point().clone();
         let endpoint = endpoint.with_quorum(Arc::clone(&instance.quorum));
         let directory = instance.config.read().dir.clone();
         let conflict_added = Arc::new(Notify::new());

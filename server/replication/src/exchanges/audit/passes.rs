@@ -7,6 +7,7 @@ use crate::state::shared::Shared;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::{uptime_ms, wall_ms};
 use tandem_link::{Verdict, Welcome};
 use tandem_store::Database;
@@ -57,16 +58,19 @@ pub(crate) async fn run(shared: &Shared, downstream: &Downstream, welcome: &Welc
             sleep(Duration::from_millis(TICK_MS)).await;
         } else if now_ms < due_ms {
             sleep(Duration::from_millis(TICK_MS.min(due_ms - now_ms))).await;
-        } else {
-            due_ms = advance(shared, downstream, &mut progress, rate).await;
+        } else if let Some(_step) = shared.instance.work(Task::Audit).begin() {
+            due_ms = advance(shared, downstream, &mut progress).await;
             shared.audits.update(instance_id, progress.clone());
             is_stored = false;
+        } else {
+            sleep(Duration::from_millis(TICK_MS)).await;
         }
     }
 }
 
 fn rate_of(shared: &Shared) -> u64 {
-    shared.instance.config.read().audit_rate
+    let work = shared.instance.work(Task::Audit);
+    work.rate().expect("the audit has a rate")
 }
 
 /// Returns the first database from this number on that has records and is served here.
@@ -79,12 +83,7 @@ fn next_database(shared: &Shared, from: u32) -> Option<Arc<Database>> {
 }
 
 /// Takes one step, or ends the pass. Returns the uptime at which the next step is due.
-async fn advance(
-    shared: &Shared,
-    downstream: &Downstream,
-    progress: &mut Progress,
-    rate: u64,
-) -> u64 {
+async fn advance(shared: &Shared, downstream: &Downstream, progress: &mut Progress) -> u64 {
     let begun_ms = uptime_ms();
     let Some(database) = next_database(shared, progress.database) else {
         progress.end_pass(wall_ms());
@@ -109,8 +108,9 @@ async fn advance(
             "copies differ; TANDEM STATUS names the keys"
         );
     }
-    let links = shared.receivers.lock().len().max(1) as u64;
-    let share_ms = (outcome.bytes * links * 1_000).div_ceil(rate);
+    let links = shared.receivers.lock().len().max(1) as u32;
+    let share = shared.instance.work(Task::Audit).charge(outcome.bytes) * links;
+    let share_ms = share.as_micros().div_ceil(1_000) as u64;
     progress.worked_ms += share_ms;
     progress.note(selected_as, outcome);
     begun_ms + share_ms
