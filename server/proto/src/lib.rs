@@ -19,6 +19,7 @@ pub mod reply;
 pub mod resp;
 mod secret;
 pub mod shards;
+pub mod stalls;
 pub mod status;
 pub mod value;
 pub mod words;

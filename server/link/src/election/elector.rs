@@ -9,12 +9,13 @@ use super::notice::{Activity, Notice, Readiness, Reply, Stance};
 use super::order::Order;
 use super::peers::{Contact, Peers, call_timeout_ms};
 use super::prevote::{Obstacle, Poll};
-use super::stalls::{GRACE_FACTOR_MAX, Stalls, WINDOW_MS};
+use super::stalls::Stalls;
 use super::watch::{Opinion, Watch, cause_of, is_link_quiet, rival};
 use super::witness::Witness;
 use crate::Rule;
 use crate::session::hearing::Ailment;
 use tandem_proto::InstanceId;
+use tandem_proto::stalls::{GRACE_FACTOR_MAX, WINDOW_MS};
 use tandem_proto::status::quorum::{Election, ElectionCause, QuorumStatus, Term};
 
 /// Number of times that the pause after a defeat doubles.
