@@ -23,6 +23,7 @@
 
 pub mod audit;
 mod bookmark;
+mod changes;
 mod compare;
 mod digests;
 mod discard;
@@ -44,6 +45,7 @@ pub(crate) mod tests;
 mod unreadable;
 
 pub use crate::reserve::{SPARE_BYTES, spare_bytes};
+pub use changes::{Change, ChangeReader};
 pub use compare::OUTLINES_MAX;
 pub use digests::digest_keys;
 pub use full_resync::FullResync;

@@ -8,10 +8,9 @@ use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use tandem_merge::{Effect, EffectReader, History, RecordHeader, Stamp, VersionVector};
+use tandem_merge::{History, Stamp, VersionVector};
 use tandem_store::hash::hash_key;
-use tandem_store::log::{Class, LogReader};
-use tandem_store::resync::digest_keys;
+use tandem_store::resync::{Change, ChangeReader, digest_keys};
 use tandem_store::{Database, Lsn};
 
 /// Number of keys after which a range ends.
@@ -121,7 +120,7 @@ impl Digest {
 pub struct Digesting {
     database: Arc<Database>,
     mark: Mark,
-    reader: LogReader,
+    reader: ChangeReader,
     /// The first and the last hash that remain; `None` at the end.
     rest: Option<(u64, u64)>,
     /// The hashes in `rest` whose keys have changed since the mark.
@@ -136,7 +135,7 @@ impl Digesting {
         database.flush_all()?;
         Ok(Self {
             database: Arc::clone(database),
-            reader: LogReader::open(Arc::clone(&database.log), mark.lsn)?,
+            reader: ChangeReader::open(database, mark.lsn)?,
             mark,
             rest: Some((0, u64::MAX)),
             changed: BTreeSet::new(),
@@ -195,25 +194,20 @@ impl Digesting {
             ));
         }
         self.database.flush(head)?;
-        while let Some((first, mut limit)) = self.rest
-            && let Some(entry) = self.reader.next(head)?
-        {
-            if entry.class != Class::Record {
-                continue;
-            }
-            let mut effects = EffectReader::new(RecordHeader::decode(entry.payload)?.1);
-            while let Some(effect) = effects.next_effect()? {
-                let Some(key) = effect.key() else {
+        while let Some((first, mut limit)) = self.rest {
+            let note = |key: &[u8]| {
+                let hash = hash_key(key);
+                if (first..=limit).contains(&hash) {
+                    self.changed.insert(hash);
+                }
+            };
+            match self.reader.next::<BackupError>(head, note)? {
+                Some(Change::Keys) => {}
+                Some(Change::Everything) => {
                     self.rest = None;
-                    return Ok(());
-                };
-                let source = match effect {
-                    Effect::Copy { source, .. } => Some(source),
-                    _ => None,
-                };
-                let hashes = source.into_iter().chain([key]).map(hash_key);
-                self.changed
-                    .extend(hashes.filter(|hash| (first..=limit).contains(hash)));
+                    break;
+                }
+                None => break,
             }
             while self.listed + self.changed.len() > CHANGED_MAX
                 && let Some(highest) = self.changed.pop_last()

@@ -1,11 +1,10 @@
 //! Digests of what clients can read. They do not depend on origin indexes, dead contributions or the layout of pages.
 
-use crate::database::{Database, digest_object};
+use crate::database::Database;
 use crate::error::StoreError;
 use crate::hash::hash_key;
-use crate::resync::image::{Buffers, Image};
+use crate::resync::digests::{Content, DigestReader};
 use crate::resync::part::{PartRange, copy_part};
-use crate::resync::source::scan_end;
 use crate::tree::ReadScope;
 use siphasher::sip::SipHasher13;
 use std::collections::BTreeMap;
@@ -39,34 +38,40 @@ impl Keys {
         bytes_max: usize,
     ) -> Result<Self, StoreError> {
         let mut keys = Self::default();
-        let mut buffers = Buffers::default();
+        let mut reader = DigestReader::new(database, now, bytes_max, IMAGE_BYTES);
         loop {
-            let end = last.min(scan_end(database, first, bytes_max));
-            let image = Image::take(database, first, end, IMAGE_BYTES, buffers)?;
-            let origins = database.commit().history.origins.clone();
             let mut previous = first;
-            keys.last = image.last;
-            buffers = image.visit(|hash, key, state| {
+            let mut stopped_after = None;
+            let covered = reader.read((first, last), |hash, key, content, _| {
                 if keys.bytes >= bytes_max && hash > previous {
-                    keys.last = hash - 1;
+                    stopped_after = Some(hash - 1);
                     return Ok(false);
                 }
                 previous = hash;
-                keys.bytes += key.len() + state.map_or(LARGE_BYTES, <[u8]>::len);
-                let Some(state) = state else {
-                    keys.digests.insert(key.to_vec(), None);
-                    return Ok(true);
-                };
-                let object = Object::decode(key, state, &Some)?;
-                if let Some(digest) = digest_object(&object, now, &origins) {
-                    keys.digests.insert(key.to_vec(), Some(digest as u64));
-                }
+                keys.add(key, content);
                 Ok(true)
             })?;
+            keys.last = stopped_after.unwrap_or(covered);
             if keys.last >= last || keys.bytes >= bytes_max {
                 return Ok(keys);
             }
             first = keys.last + 1;
+        }
+    }
+
+    fn add(&mut self, key: &[u8], content: Content) {
+        self.bytes += key.len();
+        match content {
+            Content::Small { bytes, digest } => {
+                self.bytes += bytes;
+                if let Some(digest) = digest {
+                    self.digests.insert(key.to_vec(), Some(digest as u64));
+                }
+            }
+            Content::Large => {
+                self.bytes += LARGE_BYTES;
+                self.digests.insert(key.to_vec(), None);
+            }
         }
     }
 

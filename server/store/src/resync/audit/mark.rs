@@ -2,12 +2,11 @@
 
 use super::error::AuditError;
 use crate::database::Database;
-use crate::log::{Class, LogReader};
 use crate::lsn::Lsn;
+use crate::resync::changes::{Change, ChangeReader};
 use crate::tree::Tree;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
-use tandem_merge::{Effect, EffectReader, RecordHeader};
 
 /// Largest part of the log that one step reads.
 const LOG_BYTES_MAX: u64 = 256 << 20;
@@ -61,22 +60,16 @@ impl Mark {
             return Ok(0);
         }
         database.flush(head)?;
-        let mut reader = LogReader::open(Arc::clone(&database.log), self.lsn)?;
-        while !keys.is_empty()
-            && let Some(entry) = reader.next(head)?
-        {
-            if entry.start > self.lsn + LOG_BYTES_MAX {
+        let mut reader = ChangeReader::open(database, self.lsn)?;
+        while !keys.is_empty() && reader.lsn() < head {
+            if reader.lsn() > self.lsn + LOG_BYTES_MAX {
                 return Err(AuditError::Lagging);
             }
-            if entry.class != Class::Record {
-                continue;
-            }
-            let mut effects = EffectReader::new(RecordHeader::decode(entry.payload)?.1);
-            while let Some(effect) = effects.next_effect()? {
-                keys.remove(effect.key().ok_or(AuditError::Replaced)?);
-                if let Effect::Copy { source, .. } = effect {
-                    keys.remove(source);
-                }
+            let excuse = |key: &[u8]| _ = keys.remove(key);
+            match reader.next::<AuditError>(head, excuse)? {
+                Some(Change::Keys) => {}
+                Some(Change::Everything) => return Err(AuditError::Replaced),
+                None => break,
             }
         }
         Ok(reader.lsn() - self.lsn)
