@@ -6,21 +6,21 @@
 //! ```text
 //! state         the file from which a copy resumes
 //! transfer      replaces keys
-//! journal       copies a large key of a hand-over once, and then only its changes
+//! large_keys    copies a large key of a cut-over once, and then only its changes
 //! changes       learns which keys have changed
 //! messages      its subscriptions
 //! checks        what the two servers must be like
 //! survey        reports the data and commands that the target lacks
-//! succession    what the servers record about a hand-over
-//! settings      copies the settings and scripts of a hand-over
-//! hand_over     moves the clients of a single master to a cluster
+//! succession    what the servers record about a cut-over
+//! settings      copies the settings and scripts of a cut-over
+//! cut_over      moves the clients of a single master to a cluster
 //! run           scan ─▶ follow ─▶ verify
 //! ```
 
 mod changes;
 mod checks;
-mod hand_over;
-mod journal;
+mod cut_over;
+mod large_keys;
 mod messages;
 mod progress;
 pub(crate) mod run;

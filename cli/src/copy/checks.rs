@@ -14,7 +14,7 @@ const SAMPLE_KEYS: usize = 500;
 /// Most databases of Kvrocks that are searched for keys.
 const DATABASES_MAX: u32 = 1024;
 
-/// The key that the target of a hand-over has until it has taken over. No repair deletes it.
+/// The key that the target of a cut-over has until it has taken over. No repair deletes it.
 pub(super) const MARK: &[u8] = b"tandem:growing";
 
 /// Fails unless the source is known to be a master, or a replica that has its link.

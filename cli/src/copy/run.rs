@@ -24,7 +24,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::changes::Feed;
 use super::checks::{MARK, ensure_current, ensure_empty, ensure_related};
-use super::journal::{Cause, Journal};
+use super::large_keys::{Cause, LargeKeyCopy};
 use super::messages::Method;
 use super::progress::Progress;
 use super::state::{State, StateFile};
@@ -87,7 +87,7 @@ pub(super) struct Copier {
     pub(super) target: Remote,
     pub(super) caches: Caches,
     feed: Option<Feed>,
-    journal: Option<Journal>,
+    large_keys: Option<LargeKeyCopy>,
     file: StateFile,
     pub(super) state: State,
     progress: Progress,
@@ -152,11 +152,11 @@ pub(crate) async fn run(options: CopyOptions) -> Result<ExitCode> {
     if hands_over {
         let handed = async {
             copier.scan().await?;
-            copier.hand_over(redirect_to.as_ref(), &kept_settings).await
+            copier.cut_over(redirect_to.as_ref(), &kept_settings).await
         };
         handed
             .await
-            .context("the hand-over is incomplete; the same command resumes it")?;
+            .context("the cut-over is incomplete; the same command resumes it")?;
         return Ok(view::exit_code());
     }
     let path = copier.file.path.display().to_string();
@@ -172,7 +172,7 @@ pub(crate) async fn run(options: CopyOptions) -> Result<ExitCode> {
 }
 
 impl Copier {
-    /// Returns `None` if a hand-over is complete.
+    /// Returns `None` if a cut-over is complete.
     async fn open(options: CopyOptions) -> Result<Option<Self>> {
         let [(here, database), (there, other_database)] = options.pair.clone().resolve()?;
         let connection = there.connect(OTHER_PASSWORD_VARIABLE).await?;
@@ -226,13 +226,13 @@ impl Copier {
             format!("copying {}\n", state.route)
         });
         view::put(how_changes_arrive(feed.as_ref(), options.no_follow));
-        let journal = if options.hand_over {
-            Journal::open(&mut source).await?
+        let large_keys = if options.hand_over {
+            LargeKeyCopy::open(&mut source).await?
         } else {
             Survey::of(&mut source, &mut target).await?.print();
             None
         };
-        if options.hand_over && journal.is_none() {
+        if options.hand_over && large_keys.is_none() {
             view::put(
                 "note: the source is an earlier release, so each changed key is copied whole\n",
             );
@@ -246,7 +246,7 @@ impl Copier {
             source,
             target,
             feed,
-            journal,
+            large_keys,
             file,
             state,
             progress: Progress::new(),
@@ -403,16 +403,16 @@ impl Copier {
 
     /// Leaves out the followed keys that keep changing, because they would always differ.
     async fn compare_next(&mut self, walk: &mut Walk) -> Result<Option<Vec<(Bytes, Difference)>>> {
-        let journal = self.journal.as_ref();
+        let large_keys = self.large_keys.as_ref();
         let now = Instant::now();
-        let is_busy = |key: &[u8]| journal.is_some_and(|it| it.is_busy(key, now));
+        let is_busy = |key: &[u8]| large_keys.is_some_and(|it| it.is_busy(key, now));
         walk.next(&mut self.target, &mut self.source, is_busy).await
     }
 
-    /// Returns a number that grows when the target may differ from what was written to it. The commands of a journal
+    /// Returns a number that grows when the target may differ from what was written to it. The changes of large keys
     /// build on each other, so with one, even a failover that breaks no connection counts.
     pub(super) fn target_doubts(&self) -> usize {
-        if self.journal.is_some() {
+        if self.large_keys.is_some() {
             return self.target.doubts() + self.target.late_writes();
         }
         self.target.doubts()
@@ -420,7 +420,9 @@ impl Copier {
 
     /// Whether the next poll has to copy keys that are no longer followed.
     pub(super) fn has_due_keys(&self) -> bool {
-        self.journal.as_ref().is_some_and(|it| !it.due.is_empty())
+        self.large_keys
+            .as_ref()
+            .is_some_and(|it| !it.due.is_empty())
     }
 
     fn note_changing(&mut self, keys: impl IntoIterator<Item = Bytes>) {
@@ -448,15 +450,15 @@ impl Copier {
         let doubts = self.target_doubts();
         if std::mem::replace(&mut self.doubts, doubts) != doubts {
             changes.gap = Some("a master of the target has failed");
-            if let Some(journal) = &mut self.journal {
-                journal.forget();
+            if let Some(large_keys) = &mut self.large_keys {
+                large_keys.forget();
             }
         }
-        // The journal is read after the names, so it has every change of a followed key among them.
-        if let Some(journal) = &mut self.journal {
-            let bytes = journal.apply(&mut self.source, &mut self.target).await?;
+        // The changes are read after the names, so they include every change of a followed key among them.
+        if let Some(large_keys) = &mut self.large_keys {
+            let bytes = large_keys.apply(&mut self.source, &mut self.target).await?;
             self.progress.add(bytes);
-            changes.written.append(&mut journal.due);
+            changes.written.append(&mut large_keys.due);
         }
         self.awaited.take_if(|name| changes.touched.remove(name));
         if self.is_verifying {
@@ -489,8 +491,12 @@ impl Copier {
         let source = &mut self.source;
         let target = &mut self.target;
         let on_bytes = |bytes| self.progress.add(bytes);
-        let outcome = match &mut self.journal {
-            Some(journal) => journal.copy(source, target, keys, cause, on_bytes).await?,
+        let outcome = match &mut self.large_keys {
+            Some(large_keys) => {
+                large_keys
+                    .copy(source, target, keys, cause, on_bytes)
+                    .await?
+            }
             None => copy_keys(source, target, keys, Mode::Whole, on_bytes).await?,
         };
         if !self.failed.is_empty() {
@@ -522,7 +528,7 @@ impl Copier {
 }
 
 /// Returns the place of the state, the route, and the state of an earlier run, once the target is known to be fit for
-/// the copy. Returns `None` if a hand-over is complete.
+/// the copy. Returns `None` if a cut-over is complete.
 async fn recall(
     options: &CopyOptions,
     source: &mut Remote,

@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use tandem_config::{Config, primary_name};
 use tandem_node::state::sharing::SHARED_SETTINGS;
 use tandem_operator_core::view;
-use tandem_proto::admin::HandOverCommand;
+use tandem_proto::admin::CutOverCommand;
 use tandem_proto::value::Value;
 
 use super::succession::call;
@@ -61,7 +61,7 @@ pub(super) async fn copy_scripts(
     target: &mut Remote,
     copied: &mut BTreeSet<Bytes>,
 ) -> Result<()> {
-    let reply = call(source, HandOverCommand::Scripts).await?;
+    let reply = call(source, CutOverCommand::Scripts).await?;
     // Earlier releases cannot list their scripts.
     if let Some(refusal) = reply.as_error() {
         view::complain(&format!(

@@ -1,8 +1,8 @@
-//! The state of a hand-over, which needs no file. The source records its successor, and the target has a
-//! [mark](MARK) while it may be overwritten. So a source that has forgotten the hand-over cannot undo later writes.
+//! The state of a cut-over, which needs no file. The source records its successor, and the target has a
+//! [mark](MARK) while it may be overwritten. So a source that has forgotten the cut-over cannot undo later writes.
 
 use anyhow::{Context as _, Result, bail, ensure};
-use tandem_proto::admin::{AdminCommand, HandOverCommand};
+use tandem_proto::admin::{AdminCommand, CutOverCommand};
 use tandem_proto::shards::Successor;
 use tandem_proto::value::Value;
 use tandem_proto::{Address, parse_host};
@@ -12,10 +12,8 @@ use crate::exchange::word;
 use crate::keyspace::remote::Remote;
 use crate::keyspace::router::Topology;
 
-pub(super) async fn call(source: &mut Remote, command: HandOverCommand) -> Result<Value> {
-    source
-        .call(&AdminCommand::HandOver(command).to_args())
-        .await
+pub(super) async fn call(source: &mut Remote, command: CutOverCommand) -> Result<Value> {
+    source.call(&AdminCommand::CutOver(command).to_args()).await
 }
 
 /// Parses the value of `--redirect-to`.
@@ -43,7 +41,7 @@ pub(super) fn cluster_of(target: &Remote) -> Result<(String, Address)> {
 
 /// Returns the cluster that a Tandem server has recorded, or the reason why it cannot tell.
 pub(super) async fn successor(source: &mut Remote) -> Result<Option<Successor>> {
-    match call(source, HandOverCommand::Status).await? {
+    match call(source, CutOverCommand::Status).await? {
         Value::Error(text) => bail!(
             "{} cannot hand over its keys; it has to be a current Tandem: {text}",
             source.address
@@ -74,7 +72,7 @@ pub(super) async fn begin(
         .ask(&[b"SET", MARK, source.address.as_bytes()])
         .await?;
     source
-        .ask(&AdminCommand::HandOver(HandOverCommand::Begin(id)).to_args())
+        .ask(&AdminCommand::CutOver(CutOverCommand::Begin(id)).to_args())
         .await?;
     Ok(false)
 }

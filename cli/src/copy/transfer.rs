@@ -36,7 +36,7 @@ pub(super) enum Mode {
     Whole,
     /// Abandons a key when its replies exceed this size.
     UpTo(usize),
-    /// Reads the state to which the source's journal applies, and leaves the expiry of the key to that journal.
+    /// Reads the state to which the source's changes apply, and leaves the expiry of the key to those changes.
     Followed,
 }
 

@@ -30,7 +30,7 @@ fn a_single_master_becomes_a_pair_without_a_restart_or_a_lost_reply() {
     let before = single.master("a").unwrap();
 
     single.orphan().unwrap();
-    hand_over(&stage).unwrap();
+    cut_over(&stage).unwrap();
     let mut spec = usual_spec();
     spec["replicasPerMaster"] = json!(2);
     spec["sync"] = json!({"mode": "Quorum"});
@@ -46,7 +46,7 @@ fn a_single_master_becomes_a_pair_without_a_restart_or_a_lost_reply() {
 }
 
 /// Marks the objects of the `SingleMaster` as those of a `DoubleMaster`.
-fn hand_over(stage: &Stage) -> Result<()> {
+fn cut_over(stage: &Stage) -> Result<()> {
     annotate::<Pod>(stage)?;
     annotate::<Service>(stage)?;
     annotate::<PersistentVolumeClaim>(stage)?;

@@ -50,7 +50,7 @@ fn make_writer_on(pair: &Pair, node: &str) -> MemberStatus {
     let members = pair.status().unwrap().members;
     let on_node = |member: &&MemberStatus| pair.node_of(&member.name).unwrap() == node;
     let chosen = members.iter().find(on_node).expect("an instance on it");
-    hand_over_to(pair, &chosen.slot, &chosen.name);
+    switch_over_to(pair, &chosen.slot, &chosen.name);
     let writer = pair.writer().unwrap();
     if writer.name != chosen.name {
         // Clients leave the other slot before its role moves.
@@ -63,7 +63,7 @@ fn make_writer_on(pair: &Pair, node: &str) -> MemberStatus {
 }
 
 /// Makes an instance the primary of its slot, unless it already is.
-fn hand_over_to(pair: &Pair, slot: &str, name: &str) {
+fn switch_over_to(pair: &Pair, slot: &str, name: &str) {
     let before = pair.master(slot).unwrap();
     if before.name != name {
         pair.request("switchover", &format!("{slot}={name}"))
@@ -154,7 +154,7 @@ fn bring_together(pair: &Pair) -> String {
     });
     let node = node.expect("a node with an instance of each slot");
     for (_, slot, name) in places.iter().filter(|(there, _, _)| *there == node) {
-        hand_over_to(pair, slot, name);
+        switch_over_to(pair, slot, name);
     }
     node
 }
@@ -197,12 +197,12 @@ fn a_pair_survives_the_loss_of_a_node_with_both_masters() {
         let pairs = [(0, 0), (0, 1), (1, 0), (1, 1)].into_iter();
         let mut names = pairs.map(|(a, b)| [format!("dm-a-{a}"), format!("dm-b-{b}")]);
         let [a, b] = names.find(|[a, b]| node(a) == node(b)).unwrap();
-        hand_over_to(pair, "b", &b);
-        hand_over_to(pair, "a", &a);
+        switch_over_to(pair, "b", &b);
+        switch_over_to(pair, "a", &a);
         // The epoch of slot a gets ahead of the one that slot b has after its failover.
         while pair.master("a").unwrap().epoch <= pair.master("b").unwrap().epoch {
-            hand_over_to(pair, "a", &replicas_of(pair, "a").unwrap()[0].name);
-            hand_over_to(pair, "a", &a);
+            switch_over_to(pair, "a", &replicas_of(pair, "a").unwrap()[0].name);
+            switch_over_to(pair, "a", &a);
         }
         survive_node_loss(pair, &pair.master("a").unwrap());
     });

@@ -14,7 +14,7 @@ use tandem_plan::outcome::{DesiredInstance, FleetPlan, GroupPlan};
 use tandem_plan::{Observed, Step};
 
 use crate::error::chain;
-use crate::journal::Journal;
+use crate::failover_reports::FailoverReports;
 use crate::observe::Tracker;
 use crate::runtime::{Arrangement, Claimed, Runtime};
 use crate::traces::Span;
@@ -24,7 +24,7 @@ use crate::traces::Span;
 pub struct Actor<R> {
     runtime: Arc<R>,
     tracker: Arc<Tracker>,
-    journal: Arc<Journal>,
+    failovers: Arc<FailoverReports>,
     collect_ms: u64,
 }
 
@@ -33,13 +33,13 @@ impl<R: Runtime> Actor<R> {
     pub fn new(
         runtime: Arc<R>,
         tracker: Arc<Tracker>,
-        journal: Arc<Journal>,
+        failovers: Arc<FailoverReports>,
         collect_ms: u64,
     ) -> Self {
         Self {
             runtime,
             tracker,
-            journal,
+            failovers,
             collect_ms,
         }
     }
@@ -85,7 +85,7 @@ impl<R: Runtime> Actor<R> {
     async fn claim(
         &self,
         group: &GroupPlan,
-        before: &crate::journal::Services,
+        before: &crate::failover_reports::Services,
         now_ms: u64,
         span: &Span,
     ) -> Result<bool, R::Error> {
@@ -104,7 +104,7 @@ impl<R: Runtime> Actor<R> {
                 let epoch = step.claim.epoch;
                 tracing::info!(group = %group.group, %epoch, instance = %step.claim.instance, "claimed");
                 for start in group.earlier_failovers.iter().chain(&group.failover) {
-                    self.journal.open(start.clone(), before, now_ms);
+                    self.failovers.open(start.clone(), before, now_ms);
                 }
                 Ok(true)
             }
@@ -128,7 +128,7 @@ impl<R: Runtime> Actor<R> {
             collect_ms: self.collect_ms,
         };
         let tracker = Arc::clone(&self.tracker);
-        let journal = Arc::clone(&self.journal);
+        let failovers = Arc::clone(&self.failovers);
         let step = step.clone();
         tokio::spawn(async move {
             let outcome = task.run().await;
@@ -137,7 +137,7 @@ impl<R: Runtime> Actor<R> {
                 Ok(done) => {
                     tracing::debug!(%step, "step done");
                     if let Some(promotion) = done.promotion {
-                        journal.promoted(step.instance(), &promotion);
+                        failovers.promoted(step.instance(), &promotion);
                     }
                     tracker.finish(&step, None);
                 }

@@ -15,7 +15,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tandem_plan::Address;
 use tandem_proto::admin::{
-    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, Peer, QuorumCommand, RwCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, CutOverCommand, Peer, QuorumCommand, RwCommand,
     ShardsCommand,
 };
 use tandem_proto::shards::{Assignment, Directory, ShardStatus, Successor};
@@ -209,9 +209,9 @@ impl InstanceClient {
         Ok(status)
     }
 
-    /// Sends [`HandOverCommand::Status`].
+    /// Sends [`CutOverCommand::Status`].
     pub async fn successor(&mut self) -> Result<Option<Successor>, Error> {
-        self.json(AdminCommand::HandOver(HandOverCommand::Status))
+        self.json(AdminCommand::CutOver(CutOverCommand::Status))
             .await
     }
 

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use crate::act::Actor;
 use crate::duplicate::Duplicator;
 use crate::error::chain;
-use crate::journal::Journal;
+use crate::failover_reports::FailoverReports;
 use crate::observe::{Prober, Tracker, observe};
 use crate::page::Panel;
 use crate::runtime::Runtime;
@@ -45,7 +45,7 @@ pub struct Controller<R, P> {
     specification: watch::Receiver<Arc<Fleet>>,
     runtime: Arc<R>,
     tracker: Arc<Tracker>,
-    journal: Arc<Journal>,
+    failovers: Arc<FailoverReports>,
     announcer: Announcer,
     publisher: P,
     panel: Arc<Panel>,
@@ -70,7 +70,7 @@ pub struct Parts<R, P> {
     /// The specification. An update takes effect with the next reconcile.
     pub specification: watch::Receiver<Arc<Fleet>>,
     pub runtime: Arc<R>,
-    pub journal: Arc<Journal>,
+    pub failovers: Arc<FailoverReports>,
     pub announcer: Announcer,
     pub publisher: P,
     /// The entry of the resource on the live page.
@@ -86,7 +86,7 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
             plan,
             specification,
             runtime,
-            journal,
+            failovers,
             announcer,
             publisher,
             panel,
@@ -99,7 +99,7 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
             specification,
             runtime,
             tracker,
-            journal,
+            failovers,
             announcer,
             publisher,
             panel,
@@ -177,7 +177,7 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
         let actor = Actor::new(
             Arc::clone(&self.runtime),
             Arc::clone(&self.tracker),
-            Arc::clone(&self.journal),
+            Arc::clone(&self.failovers),
             fleet.timing.collect_ms,
         );
         let span = Span::reconcile(&self.panel.id, now_ms, &plan);
@@ -189,7 +189,7 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
             .reconcile(runtime, tracker, announcer, &fleet, &plan.groups, &observed)
             .await;
         add_summary(&mut plan.status, summary, &self.conditions);
-        self.journal
+        self.failovers
             .advance(&plan.groups, &self.runtime.services_in_force());
         // Keep the status of the previous operator until the instances have answered this one.
         if !observed.is_incomplete(&fleet.timing) {
@@ -216,7 +216,7 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
 
     fn status(&mut self, plan: &FleetPlan, observed: &Observed) {
         let mut status = plan.status.clone();
-        self.journal.summarize(&mut status);
+        self.failovers.summarize(&mut status);
         self.publisher.publish(&mut status);
         self.conditions.clone_from(&status.conditions);
         self.panel.update(status, observed);

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tandem_api::FleetStatus;
 use tandem_api::instances::Failover;
 use tandem_operator_core::error::chain;
-use tandem_operator_core::journal::Journal;
+use tandem_operator_core::failover_reports::FailoverReports;
 use tandem_operator_core::page::Board;
 use tandem_operator_core::reconcile::{Controller, Parts, Publish};
 use tandem_operator_core::resource::server_config;
@@ -46,7 +46,7 @@ impl Resource {
     ) -> Result<(Self, impl Future<Output = ()> + Send + use<K>), Error> {
         let (runtime, name) = (Arc::new(runtime), specification.name.clone());
         let failovers = runtime.layout().failovers();
-        let journal = Journal::new(
+        let failovers = FailoverReports::new(
             name.clone(),
             Box::new(ReportFiles::new(failovers.clone())?),
             recent_reports(&failovers)?,
@@ -58,8 +58,8 @@ impl Resource {
             plan: K::plan,
             specification,
             runtime: Arc::clone(&runtime),
-            panel: board.add(K::KIND, name.as_str(), &journal),
-            journal,
+            panel: board.add(K::KIND, name.as_str(), &failovers),
+            failovers,
             announcer: announcer.clone(),
             publisher: Publisher {
                 runtime: Arc::clone(&runtime),

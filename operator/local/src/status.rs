@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use tandem_api::{Condition, ConditionStatus, FleetStatus, InstanceName};
+use tandem_operator_core::failover_reports::summarize;
 use tandem_operator_core::instance_client::{Error as QueryError, Failure};
-use tandem_operator_core::journal::summarize;
 use tandem_operator_core::observe::ask_once;
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::view;

@@ -14,8 +14,8 @@ pub struct Succession {
     /// The stored value, and an LSN of the system database that includes it.
     known: Mutex<(Option<Successor>, Lsn)>,
     is_complete: AtomicBool,
-    /// Held during each step of a hand-over.
-    pub step: Mutex<(), order::HandOver>,
+    /// Held during each step of a cut-over.
+    pub step: Mutex<(), order::CutOver>,
 }
 
 impl Succession {

@@ -38,8 +38,8 @@ order! {
     Transfer,
     /// Held by `SWAPDB` and by `DUP`.
     Swap,
-    /// A step of the hand-over to a sharded cluster.
-    HandOver,
+    /// A step of the cut-over to a sharded cluster.
+    CutOver,
     /// The task of an import from Redis.
     Import,
     /// A link to a voter, while the I/O threads use it.

@@ -24,6 +24,7 @@ mod compile;
 mod conflicts;
 mod connection;
 mod context;
+pub(crate) mod cut_over;
 mod data;
 mod detached;
 mod duplication;
@@ -32,10 +33,9 @@ mod failover;
 mod feed;
 mod flow;
 mod functions;
-pub(crate) mod hand_over;
 mod holds;
 mod hotkeys;
-mod journal;
+mod key_changes;
 mod keyspace;
 mod latency;
 mod long_read;
@@ -324,9 +324,7 @@ fn run_non_data(
         }
         Id::ReplConf => Ok(feed::configure(context.session, args, reply)),
         Id::PSync | Id::Sync => Ok(feed::follow(server, context.session, args, reply)),
-        Id::Cluster
-            if let Some(flow) = hand_over::relay(server, args, context.session.protocol) =>
-        {
+        Id::Cluster if let Some(flow) = cut_over::relay(server, args, context.session.protocol) => {
             Ok(flow)
         }
         Id::Cluster if cluster::reads_keys(step) && server.speaks_cluster() => {

@@ -10,7 +10,7 @@
 
 mod backlog;
 pub(crate) mod follower;
-pub(crate) mod journal;
+pub(crate) mod key_changes;
 pub(crate) mod objects;
 pub(crate) mod outlet;
 mod snapshot;

@@ -12,7 +12,7 @@ mod encode;
 mod parse;
 
 pub use command::{
-    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, JournalCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, CutOverCommand, ImportCommand, KeyChangesCommand,
     Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
 pub use parse::{Context, ParseError};

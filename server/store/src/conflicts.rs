@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! merges, recovery ─ note ──▶ ┌─────────┐ ─ read ───▶ TANDEM CONFLICTS
-//! linked instances ─ import ▶ │ Journal │ ─ export ─▶ linked instances
+//! linked instances ─ import ▶ │ ConflictJournal │ ─ export ─▶ linked instances
 //!                             └─────────┘ ─ save ───▶ DIR/conflicts
 //! ```
 //!
@@ -17,5 +17,5 @@ mod ring;
 #[cfg(test)]
 mod tests;
 
-pub use journal::Journal;
+pub use journal::ConflictJournal;
 pub use ring::Settings;

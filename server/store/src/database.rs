@@ -62,7 +62,7 @@ pub use view::LockedView;
 
 use crate::cells::Cells;
 use crate::commit_point::CommitPoint;
-use crate::conflicts::Journal;
+use crate::conflicts::ConflictJournal;
 use crate::disk::Disk;
 use crate::earlier::{EarlierReceivers, Packing};
 use crate::error::StoreError;
@@ -111,7 +111,7 @@ pub struct Options {
     /// Longest wait of a checkpoint for a majority to have its records.
     pub commit_wait: Duration,
     /// The journal that receives its conflicts.
-    pub conflicts: Arc<Journal>,
+    pub conflicts: Arc<ConflictJournal>,
 }
 
 impl Default for Options {

@@ -1,6 +1,6 @@
 //! All databases of one instance. Existing ones are opened at startup, others on first use.
 
-use crate::conflicts::Journal;
+use crate::conflicts::ConflictJournal;
 use crate::database::{Database, OpenReport, Options, Receipt};
 use crate::disk::{Disk, Space};
 use crate::earlier::{EarlierReceiver, EarlierReceivers, Packing};
@@ -193,7 +193,7 @@ impl Store {
     }
 
     /// Returns the journal of conflicts of all databases.
-    pub fn conflicts(&self) -> &Journal {
+    pub fn conflicts(&self) -> &ConflictJournal {
         &self.options.conflicts
     }
 

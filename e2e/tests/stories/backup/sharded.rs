@@ -88,7 +88,7 @@ impl Cluster {
     }
 
     /// Orders a move, and waits until the new shard has the partition. The map still names the old one.
-    fn hand_over(&mut self, partition: u32, to: u32) -> Result<()> {
+    fn give_partition(&mut self, partition: u32, to: u32) -> Result<()> {
         self.map.partitions[partition as usize].to = Some(to);
         self.publish()?;
         wait_for("the move", TIMEOUT, || {
@@ -106,7 +106,7 @@ impl Cluster {
     }
 
     fn relocate(&mut self, partition: u32, to: u32) -> Result<()> {
-        self.hand_over(partition, to)?;
+        self.give_partition(partition, to)?;
         self.complete(partition)
     }
 
@@ -206,7 +206,7 @@ fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
             })?;
             let before = count.load(Ordering::Relaxed);
             old.servers[1].start_again()?;
-            old.hand_over(2, 1)?;
+            old.give_partition(2, 1)?;
             running.join().expect("no panic").map(|_| before)
         })
     })?;
@@ -292,7 +292,7 @@ fn a_partition_that_leaves_is_neither_read_nor_restored() -> Result<()> {
             .query::<Vec<u8>>(&mut reader)
     };
     ensure!(!read()?.is_empty());
-    cluster.hand_over(0, 1)?;
+    cluster.give_partition(0, 1)?;
     ensure!(read().is_err_and(|error| error.to_string().contains(NOT_SERVED)));
     for partition in ["0", "1"] {
         for words in [
@@ -486,7 +486,7 @@ fn an_exported_cluster_is_imported_into_other_shards() -> Result<()> {
     old.fill()?;
     load_library(old.at(0), "library")?;
     // The map still names the old shard, which has a copy.
-    old.hand_over(0, 1)?;
+    old.give_partition(0, 1)?;
     old.at(1).ask::<()>(&["SET", &key_of(0), "later"])?;
     let extra = Server::start(&[])?;
     let [one, two] =

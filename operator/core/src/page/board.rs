@@ -11,7 +11,7 @@ use tandem_plan::Observed;
 
 use super::conflicts::Journals;
 use super::history::{History, Reading};
-use crate::journal::Journal;
+use crate::failover_reports::FailoverReports;
 use crate::system::clock::unix_ms;
 use crate::tools::conflicts::Masters;
 use crate::view::describe_mode;
@@ -35,17 +35,17 @@ pub struct ClusterPanel(Mutex<ShardedClusterStatus>);
 pub struct Panel {
     /// Kind, namespace if there is one, and name, separated by `/`.
     pub id: String,
-    journal: Arc<Journal>,
+    failovers: Arc<FailoverReports>,
     status: Mutex<FleetStatus>,
     history: Mutex<History>,
     conflicts: Mutex<Journals>,
 }
 
 impl Board {
-    pub fn add(&self, kind: &str, name: &str, journal: &Arc<Journal>) -> Arc<Panel> {
+    pub fn add(&self, kind: &str, name: &str, failovers: &Arc<FailoverReports>) -> Arc<Panel> {
         let panel = Arc::new(Panel {
             id: format!("{kind}/{name}"),
-            journal: Arc::clone(journal),
+            failovers: Arc::clone(failovers),
             status: Mutex::default(),
             history: Mutex::default(),
             conflicts: Mutex::default(),
@@ -131,7 +131,7 @@ impl ClusterPanel {
 
 impl Panel {
     fn failovers(&self) -> Vec<Value> {
-        let reports = self.journal.recent().into_iter();
+        let reports = self.failovers.recent().into_iter();
         reports
             .map(|(report, _)| json!({"at": report.lost_at_ms, "text": report.headline(), "phases": report.phases}))
             .collect()

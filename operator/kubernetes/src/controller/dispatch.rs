@@ -12,7 +12,7 @@ use kube::{Api, Resource as _, ResourceExt};
 use tandem_api::FleetStatus;
 use tandem_api::instances::is_secured;
 use tandem_operator_core::error::chain;
-use tandem_operator_core::journal::Journal;
+use tandem_operator_core::failover_reports::FailoverReports;
 use tandem_operator_core::page::Board;
 use tandem_operator_core::reconcile::{Controller, Parts};
 use tandem_operator_core::resource::users_file;
@@ -435,7 +435,7 @@ impl Start {
             }
         };
         let name = self.runtime.desired().valid.name.clone();
-        let journal = Journal::new(name, Box::new(store), recent, announcer.clone());
+        let failovers = FailoverReports::new(name, Box::new(store), recent, announcer.clone());
         let repairer = Repairer::new(
             Arc::clone(&self.runtime),
             announcer.clone(),
@@ -463,7 +463,7 @@ impl Start {
         let panel = self
             .shared
             .board
-            .add(K::KIND, &self.key.to_string(), &journal);
+            .add(K::KIND, &self.key.to_string(), &failovers);
         let publisher = Publisher {
             key: self.key,
             runtime: Arc::clone(&self.runtime),
@@ -476,7 +476,7 @@ impl Start {
             plan: K::plan,
             specification: self.specification,
             runtime: self.runtime,
-            journal,
+            failovers,
             announcer,
             publisher,
             panel,

@@ -8,7 +8,7 @@ use kube::api::DynamicObject;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tandem_operator_core::error::chain;
-use tandem_operator_core::journal::{Recent, ReportStore, latest, number_of, trim};
+use tandem_operator_core::failover_reports::{Recent, ReportStore, latest, number_of, trim};
 use tandem_plan::report::FailoverReport;
 use tokio::sync::Notify;
 

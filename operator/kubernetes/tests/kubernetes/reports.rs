@@ -7,22 +7,22 @@ use tandem_api::{FleetStatus, labels};
 use tandem_kubernetes::runtime::backend::KubernetesRuntime;
 use tandem_kubernetes::runtime::reports::ReportMap;
 use tandem_kubernetes::watch::world::World;
-use tandem_operator_core::journal::{Journal, Services};
+use tandem_operator_core::failover_reports::{FailoverReports, Services};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::failover_start::FailoverStart;
 
 use super::desired;
 use super::server::Server;
 
-/// Opens the journal, as an operator does when it begins to manage the resource.
-async fn journal(server: &Server) -> Arc<Journal> {
+/// Opens the reports, as an operator does when it begins to manage the resource.
+async fn failovers(server: &Server) -> Arc<FailoverReports> {
     let (world, desired) = (World::new(server.client()), desired(&json!({})));
     let name = desired.valid.name.clone();
     let runtime = KubernetesRuntime::new(world, desired, Arc::default(), Arc::default());
     let opened = ReportMap::open(Arc::new(runtime), Arc::new(|_, _| ())).await;
     let (store, recent, writing) = opened.unwrap();
     tokio::spawn(writing);
-    Journal::new(name, Box::new(store), recent, Announcer::channel().0)
+    FailoverReports::new(name, Box::new(store), recent, Announcer::channel().0)
 }
 
 fn start(kind: &str, epoch: u64) -> FailoverStart {
@@ -35,9 +35,9 @@ fn start(kind: &str, epoch: u64) -> FailoverStart {
 }
 
 /// Returns the epochs of the latest report and of the latest failure.
-fn epochs(journal: &Journal) -> [Option<u64>; 2] {
+fn epochs(failovers: &FailoverReports) -> [Option<u64>; 2] {
     let mut status = FleetStatus::default();
-    journal.summarize(&mut status);
+    failovers.summarize(&mut status);
     [status.last_failover, status.last_failure].map(|summary| Some(summary?.epoch))
 }
 
@@ -47,7 +47,7 @@ async fn no_number_of_switchovers_hides_the_last_failure() {
     let owner = json!({labels::OWNER: desired(&json!({})).owner.uid});
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"annotations": owner}});
     server.put("configmaps", "dm-failovers", map);
-    let first = journal(&server).await;
+    let first = failovers(&server).await;
     for epoch in 2..=31 {
         let kind = if epoch <= 3 { "failover" } else { "switchover" };
         first.open(start(kind, epoch), &Services::new(), 0);
@@ -59,7 +59,7 @@ async fn no_number_of_switchovers_hides_the_last_failure() {
     let is_written = |server: &Server| stored(server)["0030-a-epoch-31.json"].is_string();
     server.wait("the reports are written", is_written).await;
     assert_eq!(stored(&server).as_object().unwrap().len(), 20);
-    let next = journal(&server).await;
+    let next = failovers(&server).await;
     assert_eq!(epochs(&next), [Some(31), Some(3)], "for the next operator");
     assert_eq!(next.recent().len(), 10);
 }

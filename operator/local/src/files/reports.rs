@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use tandem_operator_core::error::chain;
-use tandem_operator_core::journal::{Recent, ReportStore, latest};
+use tandem_operator_core::failover_reports::{Recent, ReportStore, latest};
 use tandem_plan::report::FailoverReport;
 
 use super::atomic::{Durable, write_atomically};

@@ -94,13 +94,13 @@ pub(super) fn advance(
     waits_for.push(Waiting::new(what, successor.progress()));
     let new = observed.instances.get(&successor.name)?;
     let old = observed.instances.get(&successor.predecessor);
-    // A cancellation must not overlap with a handover, because each retires one of the two volumes.
+    // A cancellation must not overlap with a switchover, because each retires one of the two volumes.
     if new.busy.is_some() || old.is_some_and(|it| it.busy.is_some()) {
         return None;
     }
     let may_stop = match successor.stage {
         Stage::Unplaced(_) | Stage::Filling(_) => false,
-        Stage::Filled => return hand_over(fleet, group, successor, observed),
+        Stage::Filled => return switch_over(fleet, group, successor, observed),
         Stage::HandedOver => old.is_none() && !is_vote_needed(fleet, group, successor, observed),
         Stage::Cancelled(_) => {
             new.placement.node.is_none() || !may_vote(group, successor, observed)
@@ -115,7 +115,7 @@ pub(super) fn advance(
 }
 
 /// Retires the volume of the replica, once no write depends on it.
-fn hand_over(
+fn switch_over(
     fleet: &Fleet,
     group: &GroupState<'_>,
     successor: &Successor,

@@ -192,7 +192,7 @@ impl Elector {
     }
 
     /// Whether this instance leads, and the others could continue without it.
-    pub fn can_hand_over(&self, facts: &Facts) -> bool {
+    pub fn can_switch_over(&self, facts: &Facts) -> bool {
         self.successor(facts).is_some()
     }
 

@@ -61,7 +61,7 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
             None => choose_best(&task, deadline).await,
         };
         match chosen {
-            Ok(chosen) => hand_over(&task, &chosen, request.force, deadline).await,
+            Ok(chosen) => switch_over(&task, &chosen, request.force, deadline).await,
             Err(reason) => tracing::warn!(reason, "failover aborted, accepting writes again"),
         }
         task.failover.end();
@@ -169,7 +169,7 @@ fn is_same_host(one: &str, other: &str) -> bool {
     plain(one) == plain(other)
 }
 
-async fn hand_over(
+async fn switch_over(
     server: &Arc<Server>,
     chosen: &Chosen,
     is_forced: bool,

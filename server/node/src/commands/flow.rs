@@ -48,7 +48,7 @@ pub enum Flow {
     /// Sends the remaining replies and closes.
     Close,
     /// Sends the remaining replies and passes the socket on. The client must wait for them before it sends more.
-    HandOver(Successor),
+    PassSocket(Successor),
     /// Waits for the reply of a job.
     Spawn(Job),
     /// Waits for a reply that another thread sends to the worker's inbox.
@@ -70,7 +70,7 @@ impl std::fmt::Debug for Flow {
         f.write_str(match self {
             Self::Next => "Next",
             Self::Close => "Close",
-            Self::HandOver(_) => "HandOver",
+            Self::PassSocket(_) => "PassSocket",
             Self::Spawn(_) => "Spawn",
             Self::AwaitReply => "AwaitReply",
             Self::Blocked(_) => "Blocked",

@@ -21,7 +21,7 @@ pub(super) use limits::{NO_MAP, check_flush};
 pub(super) use slots::{Detour, refuse_or_redirect};
 
 use super::context::Context;
-use super::hand_over;
+use super::cut_over;
 use super::step::Request;
 use crate::state::server::Server;
 use tandem_proto::Refusal;
@@ -68,8 +68,8 @@ fn redirect_to_successor(server: &Server, request: Request<'_>) -> Option<Refusa
     let is_for_cluster =
         named.is_write() || named.spec.runs_script() || named.has_rule(Rules::FOLLOWS_KEYS);
     match slots::slots_in(request).next() {
-        Some(slot) => hand_over::moved(server, slot),
-        None if is_for_cluster => hand_over::moved(server, 0),
+        Some(slot) => cut_over::moved(server, slot),
+        None if is_for_cluster => cut_over::moved(server, 0),
         None => None,
     }
 }

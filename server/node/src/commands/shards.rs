@@ -31,7 +31,7 @@ pub(super) fn run(
     {
         reply.ok();
         let gateway = Arc::clone(gateway);
-        return Flow::HandOver(Successor(Box::new(|socket| {
+        return Flow::PassSocket(Successor(Box::new(|socket| {
             duplication::serve_gateway(gateway, socket);
         })));
     }

@@ -2,7 +2,7 @@
 
 use super::flow::Flow;
 use super::replication::LINKS_NOT_UP;
-use super::{bulk, conflicts, journal, quorum, rw, shards};
+use super::{bulk, conflicts, key_changes, quorum, rw, shards};
 use crate::import::control::Control;
 use crate::import::error::ImportError;
 use crate::report::status::{full_status, status};
@@ -99,10 +99,12 @@ fn administer(
         (Ok(Command::Shards(command)), Some(links)) => {
             return shards::run(server, &links.shared, session, command, reply);
         }
-        (Ok(Command::HandOver(command)), _) => {
-            return super::hand_over::run(server, session.id, command);
+        (Ok(Command::CutOver(command)), _) => {
+            return super::cut_over::run(server, session.id, command);
         }
-        (Ok(Command::Journal(command)), _) => return journal::run(server, session.id, command),
+        (Ok(Command::KeyChanges(command)), _) => {
+            return key_changes::run(server, session.id, command);
+        }
         (Ok(Command::Demote { epoch }), _) => return demote(server, epoch),
         (Ok(Command::Follow { epoch, primary }), Some(links)) => {
             reply.ok_or_error(links.follow(epoch, primary));

@@ -1,7 +1,7 @@
 //! Observes the store while there are followers, and fills their backlog and snapshots.
 
 use super::backlog::Backlog;
-use super::journal::Journals;
+use super::key_changes::KeyFollowers;
 use super::snapshot::{Place, Snapshot};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -90,13 +90,13 @@ pub(crate) struct Feed {
     is_on: AtomicBool,
     /// Whether there is a backlog. Changes under the lock.
     has_backlog: AtomicBool,
-    /// Limit of the backlog, and of the memory of each snapshot and journal.
+    /// Limit of the backlog, and of the memory of each snapshot and each client's key changes.
     bytes_max: AtomicUsize,
     /// A random value that no list contains, for `describe_change`.
     marker: String,
     state: Mutex<State>,
     appended: Condvar,
-    pub(crate) journals: Journals,
+    pub(crate) key_followers: KeyFollowers,
 }
 
 impl Feed {
@@ -109,7 +109,7 @@ impl Feed {
             marker: format!("tandem-marker-{}", random_hex(32)),
             state: Mutex::default(),
             appended: Condvar::new(),
-            journals: Journals::default(),
+            key_followers: KeyFollowers::default(),
         }
     }
 
@@ -299,17 +299,17 @@ impl State {
 
 impl Observer for Feed {
     fn is_on(&self) -> bool {
-        self.is_on.load(Ordering::Relaxed) || self.journals.is_on()
+        self.is_on.load(Ordering::Relaxed) || self.key_followers.is_on()
     }
 
     fn changed(&self, database: u32, record: &Changes<'_>) {
         let Some(instance) = self.instance.upgrade() else {
             return;
         };
-        if self.journals.is_on() {
+        if self.key_followers.is_on() {
             let time = instance.clock.present();
             let bytes_max = self.bytes_max.load(Ordering::Relaxed);
-            self.journals
+            self.key_followers
                 .note(database, record, time, self.marker.as_bytes(), bytes_max);
         }
         let commands = if self.has_backlog.load(Ordering::Relaxed) {
@@ -356,7 +356,7 @@ impl Observer for Feed {
     }
 
     fn lost_track(&self) {
-        self.journals.give_up_all();
+        self.key_followers.give_up_all();
         let mut state = self.state.lock();
         state.end_backlog();
         state.snapshots.clear();

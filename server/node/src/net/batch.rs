@@ -131,7 +131,7 @@ impl Batch {
                     connection.closing = true;
                     return false;
                 }
-                Flow::HandOver(successor) => {
+                Flow::PassSocket(successor) => {
                     (connection.closing, connection.successor) = (true, Some(successor));
                     return false;
                 }

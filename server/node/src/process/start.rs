@@ -33,7 +33,7 @@ use tandem_replication::quorum;
 use tandem_replication::quorum::elector::ElectorTask;
 use tandem_replication::route::{role_check, rw_route};
 use tandem_replication::state::shared::Shared;
-use tandem_store::conflicts::Journal;
+use tandem_store::conflicts::ConflictJournal;
 use tandem_store::database::Repair;
 use tandem_store::disk::Disk;
 use tandem_store::reserve::Reserve;
@@ -54,7 +54,7 @@ pub fn run(config: Config) -> anyhow::Result<()> {
     service::run(&config.clone(), || {
         let running = Running::start(config)?;
         running.wait()?;
-        running.hand_over();
+        running.switch_over();
         running.stop();
         Ok(())
     })
@@ -152,8 +152,8 @@ impl Running {
     }
 
     /// Prepares a shutdown: the instance no longer stands, and the primary of a group that elects passes its role on.
-    pub fn hand_over(&self) {
-        self.runtime.block_on(self.elector.hand_over());
+    pub fn switch_over(&self) {
+        self.runtime.block_on(self.elector.switch_over());
     }
 
     /// Shuts down: closes client connections and syncs the logs.
@@ -229,7 +229,7 @@ fn open_store(
         source = %available.file.display(),
         "memory budget (`maxmemory`, or half of the available memory)"
     );
-    let journal = Journal::open(Arc::clone(disk), &config.dir, conflicts::settings(config));
+    let journal = ConflictJournal::open(Arc::clone(disk), &config.dir, conflicts::settings(config));
     let options = Options {
         segment_bytes: config.binlog_file_size,
         checkpoint_log_bytes: (total / 4).clamp(64 << 20, 1 << 30),

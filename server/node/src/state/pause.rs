@@ -19,7 +19,7 @@ pub enum Paused {
 
 /// The pause of writes during which a cluster takes over.
 #[derive(Debug)]
-pub(crate) struct HandOverPause {
+pub(crate) struct CutOverPause {
     /// The name that was announced for it, which begins with the client's id.
     pub(crate) name: String,
     /// The origin of this instance at its start.

@@ -6,7 +6,7 @@ use super::clients::Clients;
 use super::failover::Failover;
 use super::functions::Functions;
 use super::loads::Loads;
-use super::pause::{HandOverPause, Pause};
+use super::pause::{CutOverPause, Pause};
 use super::rate_limits::RateLimits;
 use super::scripts::Scripts;
 use super::sharing::Sharing;
@@ -82,7 +82,7 @@ pub struct Server {
     pub(crate) loads: Loads,
     pub(crate) read_slots: ReadSlots,
     pub(crate) sharing: Sharing,
-    pub(crate) hand_over: tandem_lock::Mutex<Option<HandOverPause>>,
+    pub(crate) cut_over: tandem_lock::Mutex<Option<CutOverPause>>,
     pub(crate) relay: Relay,
     /// The reasons for which commands wait.
     pub pause: Pause,
@@ -129,7 +129,7 @@ impl Server {
             tracker: Arc::default(),
             arrivals: Arrivals::default(),
             sharing: Sharing::default(),
-            hand_over: tandem_lock::Mutex::default(),
+            cut_over: tandem_lock::Mutex::default(),
             relay: Relay::default(),
             pause: Pause::default(),
             rate_limits: RateLimits::default(),

@@ -366,7 +366,7 @@ impl Session {
         if let Some(outlet) = self.feed.outlet.take() {
             outlet.close();
         }
-        server.feed.journals.close(self.id);
+        server.feed.key_followers.close(self.id);
         server.clients.leave(self.id);
     }
 

@@ -279,7 +279,7 @@ fn a_primary_hands_over_before_it_stops_but_not_to_priority_zero() {
         .client()
         .ok(&["CONFIG", "SET", "replica-priority", "0"]);
     await_charter(&sites, |it| it.priority_of(&never) == 0);
-    sites[0].hand_over();
+    sites[0].switch_over();
     assert_eq!(await_primary(&sites[1..]), 1);
     assert_eq!(last_cause(&sites[2]), ElectionCause::Shutdown);
     sites[0].end();
@@ -293,7 +293,7 @@ fn while_elections_are_paused_only_the_last_primary_resumes() {
         .client()
         .ok(&["CONFIG", "SET", "election-timeout", "0"]);
     await_charter(&sites, |it| it.mode == ElectionMode::Paused);
-    sites[0].hand_over();
+    sites[0].switch_over();
     assert_continues(&sites[0]);
     sites[0].end();
     await_obstacles(&sites[1..]);
@@ -421,7 +421,7 @@ fn a_group_that_elects_leaves_quorum_mode_by_restarts() {
     let mut sites = start(prepare::<3>());
     for site in sites.iter_mut().rev() {
         site.configure(&["--sync-voters", ""]);
-        site.hand_over();
+        site.switch_over();
         site.restart();
     }
     assert_continues(&sites[0]);

@@ -132,8 +132,8 @@ impl Site {
     }
 
     /// Does what SIGTERM does before the server stops.
-    pub(crate) fn hand_over(&self) {
-        self.running.as_ref().expect("it runs").hand_over();
+    pub(crate) fn switch_over(&self) {
+        self.running.as_ref().expect("it runs").switch_over();
     }
 
     pub(crate) fn restart(&mut self) {

@@ -80,14 +80,14 @@ pub enum AdminCommand {
     /// `SHARDS ...`: sets the map of a sharded cluster, or moves a partition.
     Shards(ShardsCommand),
     /// `HANDOVER ...`: sends the clients of a single master to the cluster that has a copy of its keys.
-    HandOver(HandOverCommand),
+    CutOver(CutOverCommand),
     /// `HANDOVER FOLLOW | READ | CHANGES`: follows the changes of large keys.
-    Journal(JournalCommand),
+    KeyChanges(KeyChangesCommand),
 }
 
 /// A subcommand of `TANDEM HANDOVER`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum HandOverCommand {
+pub enum CutOverCommand {
     /// `STATUS`: returns the [successor](crate::shards::Successor) as JSON, which is `null` if there is none.
     Status,
     /// `SCRIPTS`: returns the bodies of the scripts that `SCRIPT LOAD` has added.
@@ -103,14 +103,14 @@ pub enum HandOverCommand {
     Undo,
 }
 
-/// A subcommand of `TANDEM HANDOVER` that concerns the journal of this connection.
+/// A subcommand of `TANDEM HANDOVER` that concerns the key changes of this connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum JournalCommand {
+pub enum KeyChangesCommand {
     /// `FOLLOW [key]...`: records the changes of these keys from now on, and discards their earlier ones.
     Follow(Vec<Vec<u8>>),
     /// `READ command...`: reads a key between `FOLLOW` and `CHANGES`, in a state to which its changes apply.
     Read(Vec<Vec<u8>>),
-    /// `CHANGES`: empties the journal. Returns the name, the encoded commands and the expiry time of each key that is
+    /// `CHANGES`: takes the kept changes. Returns the name, the encoded commands and the expiry time of each key that is
     /// new or has changed. The commands are nil if the key is no longer followed, and has to be copied again.
     Changes,
 }

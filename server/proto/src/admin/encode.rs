@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use super::command::{
-    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, JournalCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, CutOverCommand, ImportCommand, KeyChangesCommand,
     QuorumCommand, RwCommand, ShardsCommand,
 };
 use crate::address::Address;
@@ -41,7 +41,7 @@ impl AdminCommand {
             Self::Bulk(BulkCommand::KeyDigests { .. }) => "KEYDIGESTS",
             Self::Bulk(BulkCommand::Archive(_)) => "ARCHIVE",
             Self::Shards(_) => "SHARDS",
-            Self::HandOver(_) | Self::Journal(_) => "HANDOVER",
+            Self::CutOver(_) | Self::KeyChanges(_) => "HANDOVER",
         }
     }
 
@@ -54,15 +54,15 @@ impl AdminCommand {
             Self::Drain => out.arg("KEEPRW"),
             Self::Recall { age_ms } => out.arg("AGE").arg(age_ms.start()).arg(age_ms.end()),
             Self::FullStatus => out.arg("FULL"),
-            Self::HandOver(command) => match command {
-                HandOverCommand::Status => out.arg("STATUS"),
-                HandOverCommand::Begin(cluster) => out.arg("BEGIN").arg(cluster),
-                HandOverCommand::Scripts => out.arg("SCRIPTS"),
-                HandOverCommand::Pause => out.arg("PAUSE"),
-                HandOverCommand::To(address) => out.arg("TO").address(address),
-                HandOverCommand::Undo => out.arg("UNDO"),
+            Self::CutOver(command) => match command {
+                CutOverCommand::Status => out.arg("STATUS"),
+                CutOverCommand::Begin(cluster) => out.arg("BEGIN").arg(cluster),
+                CutOverCommand::Scripts => out.arg("SCRIPTS"),
+                CutOverCommand::Pause => out.arg("PAUSE"),
+                CutOverCommand::To(address) => out.arg("TO").address(address),
+                CutOverCommand::Undo => out.arg("UNDO"),
             },
-            Self::Journal(command) => out.journal(command),
+            Self::KeyChanges(command) => out.changes(command),
             Self::Probe { hang_timeout_ms } => out.arg("PROBE").arg(hang_timeout_ms),
             Self::Promote {
                 epoch,
@@ -141,11 +141,11 @@ impl AdminCommand {
 struct Encoder(Vec<Vec<u8>>);
 
 impl Encoder {
-    fn journal(&mut self, command: &JournalCommand) -> &mut Self {
+    fn changes(&mut self, command: &KeyChangesCommand) -> &mut Self {
         let (verb, words) = match command {
-            JournalCommand::Follow(keys) => ("FOLLOW", keys),
-            JournalCommand::Read(words) => ("READ", words),
-            JournalCommand::Changes => return self.arg("CHANGES"),
+            KeyChangesCommand::Follow(keys) => ("FOLLOW", keys),
+            KeyChangesCommand::Read(words) => ("READ", words),
+            KeyChangesCommand::Changes => return self.arg("CHANGES"),
         };
         self.arg(verb);
         self.0.extend_from_slice(words);

@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::command::{
-    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, JournalCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, CutOverCommand, ImportCommand, KeyChangesCommand,
     Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
 use crate::address::{Address, is_host};
@@ -37,7 +37,7 @@ pub enum ParseError {
     Unknown,
     /// Invalid arguments of `HANDOVER`.
     #[error("ERR usage: TANDEM HANDOVER STATUS | BEGIN cluster | PAUSE | TO host port | UNDO")]
-    HandOverUsage,
+    CutOverUsage,
     #[error("ERR use TANDEM STATUS [FULL | PROBE hang-timeout-ms], with at least 100 ms")]
     StatusUsage,
     #[error("ERR use TANDEM FOLLOW epoch host port")]
@@ -153,7 +153,7 @@ impl AdminCommand {
                 let max = integer(max).ok_or(ParseError::DisconnectUsage)?;
                 Self::Recall { age_ms: min..=max }
             }
-            (b"handover", words) => hand_over(words)?,
+            (b"handover", words) => cut_over(words)?,
             (b"rw", _) => Self::Rw(rw(args).ok_or(ParseError::RwUsage)?),
             (b"quorum", _) => Self::Quorum(quorum(args).ok_or(ParseError::QuorumUsage)?),
             (b"import", _) => Self::Import(import(args).ok_or(ParseError::ImportUsage)?),
@@ -462,27 +462,27 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
     })
 }
 
-fn hand_over(words: &[&[u8]]) -> Result<AdminCommand, ParseError> {
+fn cut_over(words: &[&[u8]]) -> Result<AdminCommand, ParseError> {
     let owned = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect();
     Ok(match words {
-        [verb] if is(verb, "status") => AdminCommand::HandOver(HandOverCommand::Status),
+        [verb] if is(verb, "status") => AdminCommand::CutOver(CutOverCommand::Status),
         [verb, cluster] if is(verb, "begin") => {
-            AdminCommand::HandOver(HandOverCommand::Begin(text(cluster)))
+            AdminCommand::CutOver(CutOverCommand::Begin(text(cluster)))
         }
-        [verb] if is(verb, "pause") => AdminCommand::HandOver(HandOverCommand::Pause),
+        [verb] if is(verb, "pause") => AdminCommand::CutOver(CutOverCommand::Pause),
         [verb, host, port] if is(verb, "to") => {
-            AdminCommand::HandOver(HandOverCommand::To(address(host, port)?))
+            AdminCommand::CutOver(CutOverCommand::To(address(host, port)?))
         }
-        [verb] if is(verb, "scripts") => AdminCommand::HandOver(HandOverCommand::Scripts),
-        [verb] if is(verb, "undo") => AdminCommand::HandOver(HandOverCommand::Undo),
+        [verb] if is(verb, "scripts") => AdminCommand::CutOver(CutOverCommand::Scripts),
+        [verb] if is(verb, "undo") => AdminCommand::CutOver(CutOverCommand::Undo),
         [verb, keys @ ..] if is(verb, "follow") => {
-            AdminCommand::Journal(JournalCommand::Follow(owned(keys)))
+            AdminCommand::KeyChanges(KeyChangesCommand::Follow(owned(keys)))
         }
         [verb, words @ ..] if is(verb, "read") => {
-            AdminCommand::Journal(JournalCommand::Read(owned(words)))
+            AdminCommand::KeyChanges(KeyChangesCommand::Read(owned(words)))
         }
-        [verb] if is(verb, "changes") => AdminCommand::Journal(JournalCommand::Changes),
-        _ => return Err(ParseError::HandOverUsage),
+        [verb] if is(verb, "changes") => AdminCommand::KeyChanges(KeyChangesCommand::Changes),
+        _ => return Err(ParseError::CutOverUsage),
     })
 }
 

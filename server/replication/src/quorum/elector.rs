@@ -29,7 +29,7 @@ use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
 /// Longest delay of a shutdown for a successor.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
+const SWITCHOVER_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the end of the task. It outlasts a stall, which would otherwise cost the last milestones.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest number of calls that wait for the disk. Each occupies a thread, and a hung disk releases none.
@@ -57,7 +57,7 @@ enum Event {
 #[derive(Debug)]
 enum Presence {
     Staying,
-    HandingOver { _waiter: oneshot::Sender<()> },
+    SwitchingOver { _waiter: oneshot::Sender<()> },
     Leaving,
 }
 
@@ -92,10 +92,10 @@ impl ElectorTask {
     }
 
     /// Passes the role of primary to another voter, if the group elects and one can take it.
-    pub async fn hand_over(&self) {
+    pub async fn switch_over(&self) {
         let (waiter, is_over) = oneshot::channel();
         drop(self.0.send(Event::Leave(waiter)));
-        if timeout(HAND_OVER_TIMEOUT, is_over).await.is_err() {
+        if timeout(SWITCHOVER_TIMEOUT, is_over).await.is_err() {
             tracing::warn!("no voter has taken over in time, stopping anyway");
         }
     }
@@ -186,7 +186,7 @@ impl Driver {
         }
         let report = self.elector.report();
         *self.node.instance().elections.report.lock() = report;
-        if matches!(self.presence, Presence::HandingOver { .. }) && !self.is_needed(&facts) {
+        if matches!(self.presence, Presence::SwitchingOver { .. }) && !self.is_needed(&facts) {
             self.presence = Presence::Leaving;
         }
     }
@@ -198,7 +198,7 @@ impl Driver {
         if !quorum.is_bound() {
             return false;
         }
-        if self.elector.can_hand_over(facts) || instance.elections.is_promoting() {
+        if self.elector.can_switch_over(facts) || instance.elections.is_promoting() {
             return true;
         }
         self.elector.leader() == Some(quorum.id()) && quorum.standing().promised_to != *quorum.id()
@@ -214,7 +214,7 @@ impl Driver {
                 self.joining = None;
                 self.joined = Some(term);
             }
-            Event::Leave(waiter) => self.presence = Presence::HandingOver { _waiter: waiter },
+            Event::Leave(waiter) => self.presence = Presence::SwitchingOver { _waiter: waiter },
             Event::Stop(sender) => {
                 // The step takes in the last milestones. It is too late for its orders.
                 drop(self.elector.step(&facts));

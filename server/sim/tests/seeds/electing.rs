@@ -10,7 +10,7 @@ use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::Term;
 
 /// Longest delay of a shutdown for a successor.
-const HAND_OVER_MS_MAX: u64 = 3_000;
+const SWITCHOVER_MS_MAX: u64 = 3_000;
 
 /// An order to follow, which waits for the disk or for a step-down.
 #[derive(Debug, Clone, Copy)]
@@ -198,11 +198,11 @@ impl World {
         };
         let waits = instance.electing.as_ref().is_some_and(|it| {
             if instance.quorum().leading().is_some() {
-                it.elector.can_hand_over(&self.facts(at))
+                it.elector.can_switch_over(&self.facts(at))
             } else {
                 it.elector.leader() == Some(&instance.name)
             }
         });
-        !waits || self.now_ms >= since_ms + HAND_OVER_MS_MAX
+        !waits || self.now_ms >= since_ms + SWITCHOVER_MS_MAX
     }
 }

@@ -19,7 +19,7 @@ const EXPORT_BYTES: usize = 128 << 10;
 
 /// The journal of an instance. The default one has no file.
 #[derive(Default)]
-pub struct Journal {
+pub struct ConflictJournal {
     ring: Mutex<Ring, order::Innermost>,
     file: Option<JournalFile>,
     /// The version of the ring that the file has.
@@ -29,13 +29,13 @@ pub struct Journal {
     on_entry: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
-impl std::fmt::Debug for Journal {
+impl std::fmt::Debug for ConflictJournal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Journal").finish_non_exhaustive()
+        f.debug_struct("ConflictJournal").finish_non_exhaustive()
     }
 }
 
-impl Journal {
+impl ConflictJournal {
     /// Loads the journal of a data directory, or begins an empty one if its file is unreadable. Call
     /// [`end_recovery`](Self::end_recovery) after the logs were replayed.
     pub fn open(disk: Arc<dyn Disk>, directory: &Path, settings: Settings) -> Self {

@@ -4,7 +4,7 @@ mod folding;
 
 use super::entry::FIELD_BYTES_MAX;
 use super::file::NAME;
-use super::journal::Journal;
+use super::journal::ConflictJournal;
 use super::ring::{BYTES_MAX, KEY_BYTES_MAX, Settings, TRACES_MAX};
 use crate::disk::RealDisk;
 use std::ops::Range;
@@ -43,23 +43,23 @@ fn conflicts(sequences: Range<u64>) -> Vec<Conflict> {
     sequences.map(conflict).collect()
 }
 
-fn open(directory: &Path) -> Journal {
-    Journal::open(Arc::new(RealDisk), directory, THREE)
+fn open(directory: &Path) -> ConflictJournal {
+    ConflictJournal::open(Arc::new(RealDisk), directory, THREE)
 }
 
-fn read(journal: &Journal, line: &str) -> Page {
+fn read(journal: &ConflictJournal, line: &str) -> Page {
     let words: Vec<&[u8]> = line.split_whitespace().map(str::as_bytes).collect();
     journal.read(&Query::parse(&words).unwrap(), |it| Some(it.clone()))
 }
 
-fn kept_and_dropped(journal: &Journal) -> (u64, u64) {
+fn kept_and_dropped(journal: &ConflictJournal) -> (u64, u64) {
     let status = journal.status();
     (status.kept, status.dropped)
 }
 
 #[test]
 fn cursors_continue_in_both_directions_past_dropped_entries() {
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.configure(THREE);
     journal.note(conflicts(1..6));
     for (line, cursor, sequences) in [
@@ -78,7 +78,7 @@ fn cursors_continue_in_both_directions_past_dropped_entries() {
 
 #[test]
 fn a_call_that_finds_nothing_is_bounded_too() {
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.note(conflicts(1..1_500));
     assert_eq!(
         journal.read(&Query::parse(&[]).unwrap(), |_| None).cursor,
@@ -88,7 +88,7 @@ fn a_call_that_finds_nothing_is_bounded_too() {
 
 #[test]
 fn long_keys_and_fields_stay_within_the_limits() {
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     let long = |sequence: u64, key_bytes: usize| Conflict {
         key: format!("{sequence:0key_bytes$}").into_bytes(),
         field: Some(vec![0; 2 * FIELD_BYTES_MAX]),
@@ -167,13 +167,13 @@ fn omitted_values_and_members_leave_the_file() {
 
 #[test]
 fn a_dropped_entry_never_returns_from_another_instance() {
-    let source = Journal::default();
+    let source = ConflictJournal::default();
     source.note(conflicts(0..5));
     let mut cursor = 0;
     let packed = source.export(&mut cursor);
     assert_eq!(source.export(&mut cursor), b"");
 
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.configure(THREE);
     for _ in 0..2 {
         journal.import(&packed).unwrap();
@@ -184,9 +184,9 @@ fn a_dropped_entry_never_returns_from_another_instance() {
 
 #[test]
 fn an_import_from_before_the_oldest_trace_is_counted_apart_from_the_total() {
-    let source = Journal::default();
+    let source = ConflictJournal::default();
     source.note(conflicts(0..5));
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.configure(THREE);
     let total = TRACES_MAX as u64 + 10;
     journal.note(conflicts(0..total));

@@ -7,7 +7,7 @@ use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
 use crate::cells::Cells;
 use crate::commit_point::CommitPoint;
-use crate::conflicts::Journal;
+use crate::conflicts::ConflictJournal;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::{
@@ -64,7 +64,7 @@ pub(super) struct Replay {
     /// Entries that wait until there are enough to read their keys in parallel.
     delayed: Vec<(Class, Vec<u8>)>,
     /// The stored number of the database, and the journal for its conflicts, which may not have been saved.
-    journal: Option<(u32, Arc<Journal>)>,
+    journal: Option<(u32, Arc<ConflictJournal>)>,
 }
 
 /// Number of entries that are delayed, so that their keys can be read in parallel.

@@ -11,6 +11,6 @@ mod damage;
 mod follow;
 mod full;
 mod interrupted;
-mod journal;
+mod remembering;
 mod roll;
 mod torn;

@@ -84,7 +84,7 @@ fn a_single_master_grows_into_three_shards_under_load() -> Result<()> {
 }
 
 #[test]
-fn a_hand_over_brings_scripts_and_the_settings_that_the_cluster_has_not_chosen() -> Result<()> {
+fn a_cut_over_brings_scripts_and_the_settings_that_the_cluster_has_not_chosen() -> Result<()> {
     let _story = Story::begin();
     let old = Server::start(&[])?;
     let cluster = Cluster::start(&["11", "12"], PARTITIONS)?;
@@ -116,7 +116,7 @@ fn a_hand_over_brings_scripts_and_the_settings_that_the_cluster_has_not_chosen()
 }
 
 #[test]
-fn a_hand_over_needs_an_unbroken_pause_and_one_database() -> Result<()> {
+fn a_cut_over_needs_an_unbroken_pause_and_one_database() -> Result<()> {
     let _story = Story::begin();
     let (old, cluster) = (Server::start(&[])?, Cluster::start(&["11"], PARTITIONS)?);
     let (from, mut tool) = (old.instance(), old.instance().connect()?);
@@ -181,7 +181,7 @@ fn large_keys_of_all_types_are_handed_over_while_they_change() -> Result<()> {
     let proxy = Proxy::to_port(old.port())?;
     let source = Instance::at(proxy.port() + LINK_OFFSET);
     // Returns what the source has sent since the comparison, by which time each key has changed.
-    let hand_over = || -> Result<u64> {
+    let cut_over = || -> Result<u64> {
         // The scan must not end before the first change that the tool can see.
         proxy.throttle(100_000);
         let copying = Copying::start_in(old.directory(), source, to, &["--hand-over"])?;
@@ -205,7 +205,7 @@ fn large_keys_of_all_types_are_handed_over_while_they_change() -> Result<()> {
                 std::thread::sleep(std::time::Duration::from_millis(20));
             }
         });
-        let copied = hand_over();
+        let copied = cut_over();
         has_ended.store(true, Ordering::Relaxed);
         copied
     })?;
@@ -222,7 +222,7 @@ fn large_keys_of_all_types_are_handed_over_while_they_change() -> Result<()> {
 }
 
 #[test]
-fn a_journal_has_only_the_changes_since_the_state_that_it_shows() -> Result<()> {
+fn a_followed_key_has_only_the_changes_since_the_state_that_was_read() -> Result<()> {
     type Entries = Vec<(String, Option<String>, Option<u64>)>;
     let _story = Story::begin();
     let server = Server::start(&[])?;

@@ -180,7 +180,7 @@ fn a_request_that_cannot_be_done_is_refused_with_the_reason() {
 }
 
 #[test]
-fn a_cordoned_node_makes_its_primary_hand_over() {
+fn a_cordoned_node_makes_its_primary_switch_over() {
     let plan = world("", [LEAVING, HEALTHY, HEALTHY, HEALTHY]);
     assert_eq!(steps(&plan), [SWITCHOVER]);
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
@@ -195,7 +195,7 @@ fn a_cordoned_node_makes_its_primary_hand_over() {
 }
 
 #[test]
-fn both_primaries_on_one_cordoned_node_hand_over_one_after_the_other() {
+fn both_primaries_on_one_cordoned_node_switch_over_one_after_the_other() {
     let plan = world("", [LEAVING, HEALTHY, LEAVING, HEALTHY]);
     let claims = plan
         .groups

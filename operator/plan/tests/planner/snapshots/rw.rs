@@ -65,7 +65,7 @@ fn a_master_that_is_silent_is_not_waited_for() {
 }
 
 #[test]
-fn a_master_that_has_just_crashed_is_neither_collected_from_nor_asked_to_hand_over() {
+fn a_master_that_has_just_crashed_is_neither_collected_from_nor_asked_to_switch_over() {
     let (master, witness) = ([HOLDS, REFUSING].concat(), [FORWARDS, REFUSED].concat());
     let plan = world("", [&master, &witness, &witness, FORWARDS]);
     assert_eq!(steps(&plan), ["promote dm-a-1 epoch 2", "take -rw: dm-b-0"]);

@@ -1,7 +1,7 @@
 //! Ends the waits of connections: for a pause, for a majority, and for data that this instance can no longer serve.
 
 use super::Worker;
-use crate::commands::hand_over;
+use crate::commands::cut_over;
 use crate::net::connection::{CLOSED_TIMEOUT, Connection, Hold, park};
 use crate::state::turn::QuorumView;
 use std::time::Duration;
@@ -68,7 +68,7 @@ impl Worker {
             let connection = &mut self.connections[ticket.index];
             connection.session.awaited.shown = None;
             let key = connection.wait.as_ref().and_then(|wait| wait.keys.first());
-            let reply = match key.and_then(|key| hand_over::moved(&self.server, slot_of(key))) {
+            let reply = match key.and_then(|key| cut_over::moved(&self.server, slot_of(key))) {
                 Some(redirection) => redirection.to_resp(),
                 None if self.server.instance.closes_silently() => {
                     connection.closing = true;

@@ -3,7 +3,7 @@
 use super::{THREE, conflict, conflicts, kept_and_dropped, open, read};
 use crate::conflicts::entry::Entry;
 use crate::conflicts::file::NAME;
-use crate::conflicts::journal::Journal;
+use crate::conflicts::journal::ConflictJournal;
 use crate::conflicts::ring::{Settings, TRACES_MAX};
 use std::ops::Range;
 use tandem_merge::codec::Reader;
@@ -35,21 +35,21 @@ fn hot_field(sequence: u64, field: u64) -> Conflict {
     }
 }
 
-fn entries(journal: &Journal) -> Vec<Conflict> {
+fn entries(journal: &ConflictJournal) -> Vec<Conflict> {
     read(journal, "").conflicts
 }
 
-fn counts(journal: &Journal) -> Vec<u64> {
+fn counts(journal: &ConflictJournal) -> Vec<u64> {
     entries(journal).iter().map(|it| it.count).collect()
 }
 
-fn copy(source: &Journal, receiver: &Journal) {
+fn copy(source: &ConflictJournal, receiver: &ConflictJournal) {
     receiver.import(&source.export(&mut 0)).unwrap();
 }
 
 #[test]
 fn alternating_repeats_take_one_entry_each_with_the_latest_loser() {
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.configure(THREE);
     journal.note(conflicts(0..1));
     journal.note((1..=100).map(|it| hot_field(it, it % 2)).collect());
@@ -64,7 +64,7 @@ fn alternating_repeats_take_one_entry_each_with_the_latest_loser() {
 
 #[test]
 fn a_repeat_counts_once_in_any_order() {
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.note([3, 1, 3, 4, 2, 1].map(hot).to_vec());
     assert_eq!(entries(&journal), [folded(4, 4)]);
 }
@@ -75,14 +75,14 @@ fn another_master_rule_or_database_is_no_repeat() {
     all[1].loser.server_id = ServerId(3);
     all[2].rule = Rule::LongerExpiry;
     all[3].database = 1;
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.note(all.clone());
     assert_eq!(entries(&journal), all);
 }
 
 #[test]
 fn a_key_with_many_fields_drops_its_own_entries() {
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.configure(THREE);
     journal.note(conflicts(0..1));
     journal.note((1..100).map(|it| hot_field(it, it)).collect());
@@ -93,9 +93,9 @@ fn a_key_with_many_fields_drops_its_own_entries() {
 
 #[test]
 fn a_dropped_entry_counts_with_its_repeats_and_does_not_return() {
-    let source = Journal::default();
+    let source = ConflictJournal::default();
     source.note(repeats(0..5));
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.configure(THREE);
     copy(&source, &journal);
     journal.note(conflicts(5..8));
@@ -106,7 +106,7 @@ fn a_dropped_entry_counts_with_its_repeats_and_does_not_return() {
 
 #[test]
 fn a_cursor_reaches_an_entry_again_after_a_repeat() {
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.note(vec![hot(0), conflict(1)]);
     let cursor = read(&journal, "COUNT 1").cursor;
     journal.note(repeats(2..3));
@@ -116,7 +116,7 @@ fn a_cursor_reaches_an_entry_again_after_a_repeat() {
 
 #[test]
 fn instances_agree_on_the_count_and_then_send_nothing() {
-    let [one, two] = [Journal::default(), Journal::default()];
+    let [one, two] = [ConflictJournal::default(), ConflictJournal::default()];
     one.note(repeats(0..10));
     two.note(repeats(9..10));
     copy(&one, &two);
@@ -133,13 +133,13 @@ fn instances_agree_on_the_count_and_then_send_nothing() {
 
 #[test]
 fn omitted_fields_are_folded_apart_on_every_instance() {
-    let source = Journal::default();
+    let source = ConflictJournal::default();
     source.configure(Settings {
         keeps_values: false,
         ..THREE
     });
     source.note(vec![hot_field(0, 0), hot_field(0, 1), hot_field(1, 1)]);
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     copy(&source, &journal);
     assert_eq!(counts(&journal), [1, 2]);
     journal.note(vec![hot_field(2, 0)]);
@@ -157,7 +157,7 @@ fn a_flood_neither_blocks_an_older_import_nor_counts_twice_in_a_recovery() {
     let after = open(directory.path());
     after.note(repeats(1..count + 2));
     after.end_recovery();
-    let source = Journal::default();
+    let source = ConflictJournal::default();
     source.note(conflicts(0..1));
     copy(&source, &after);
     assert_eq!(entries(&after), [folded(count + 1, count + 1), conflict(0)]);
@@ -182,7 +182,7 @@ fn a_file_of_release_0_2_0_is_read_and_folded() {
 
 #[test]
 fn release_0_2_0_reads_a_folded_entry_as_its_latest_loser_and_a_duplicate() {
-    let journal = Journal::default();
+    let journal = ConflictJournal::default();
     journal.note(repeats(0..5));
     let packed = journal.export(&mut 0);
     let mut reader = Reader::new(&packed);

@@ -7,7 +7,7 @@ use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, History, Kind, NEVER, Number, Objects, Origin, Side};
 use tandem_proto::{Epoch, ServerId};
 use tandem_sim::disk::SimDisk;
-use tandem_store::conflicts::Journal;
+use tandem_store::conflicts::ConflictJournal;
 use tandem_store::database::{Applied, Batch, OriginMap};
 use tandem_store::disk::Disk;
 use tandem_store::hash::{STRIPES, hash_key, slice_of, stripe_of};
@@ -30,7 +30,7 @@ pub(super) struct Site {
     pub(super) database: Arc<Database>,
     disk: Arc<dyn Disk>,
     engine: Engine,
-    journal: Arc<Journal>,
+    journal: Arc<ConflictJournal>,
 }
 
 /// The result of a batch.
@@ -48,7 +48,7 @@ impl Site {
     }
 
     fn open(disk: Arc<dyn Disk>, engine: Engine) -> Self {
-        let journal = Arc::<Journal>::default();
+        let journal = Arc::<ConflictJournal>::default();
         let options = Options {
             segment_bytes: 32 << 10,
             // Collections get pages, and all but the shortest strings get stubs.

@@ -1,6 +1,6 @@
 //! Bit flips on disk. Damage in durable data is reported with its position, and later damage is truncated.
 
-use super::journal::{Appended, Journal, read_back, read_through, segment};
+use super::remembering::{Appended, RememberingLog, read_back, read_through, segment};
 use std::io;
 use std::sync::Arc;
 use tandem_sim::disk::SimDisk;
@@ -11,24 +11,24 @@ use tandem_store::log::{Corruption, Damage, Known, Recovered};
 const BLOCK: u64 = 32 << 10;
 
 /// Returns a log of one segment and two blocks, and the LSN up to which its sync points declare it durable.
-fn with_sync_point() -> (Journal, Lsn) {
-    let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
+fn with_sync_point() -> (RememberingLog, Lsn) {
+    let mut subject = RememberingLog::open(&SimDisk::default(), u64::MAX);
     let mut durable = Lsn::ZERO;
     for length in [20, 700, 3_000, 9_000, 500, 15_000, 6_000, 2_000, 90] {
-        journal.append(u32::from(length > 2_500), length);
-        durable = journal.log.durable();
-        journal.sync();
+        subject.append(u32::from(length > 2_500), length);
+        durable = subject.log.durable();
+        subject.sync();
     }
-    journal.append(0, 300);
-    journal.flush().unwrap();
-    assert!(durable > Lsn(BLOCK) && durable < journal.head());
+    subject.append(0, 300);
+    subject.flush().unwrap();
+    assert!(durable > Lsn(BLOCK) && durable < subject.head());
     // The last batch carries the sync point.
-    let durable = journal.log.durable();
-    (journal, durable)
+    let durable = subject.log.durable();
+    (subject, durable)
 }
 
-fn flip(journal: &Journal, number: u64, at: u64) -> SimDisk {
-    let disk = journal.disk.copy();
+fn flip(subject: &RememberingLog, number: u64, at: u64) -> SimDisk {
+    let disk = subject.disk.copy();
     let mut bytes = disk.bytes(&segment(number)).unwrap();
     bytes[at as usize] ^= 1 << (at % 8);
     disk.put(&segment(number), bytes);
@@ -36,10 +36,10 @@ fn flip(journal: &Journal, number: u64, at: u64) -> SimDisk {
 }
 
 /// Whether a byte is in the padding at the end of a block, which is never read.
-fn is_padding(journal: &Journal, base: Lsn, at: u64) -> bool {
+fn is_padding(subject: &RememberingLog, base: Lsn, at: u64) -> bool {
     let next_block = (at / BLOCK + 1) * BLOCK;
     next_block - at <= 7
-        && !journal.appended.iter().any(|one| {
+        && !subject.appended.iter().any(|one| {
             let start = one.end - one.bytes.len() as u64;
             start <= base + at && base + at < one.end
         })
@@ -50,7 +50,7 @@ fn is_padding(journal: &Journal, base: Lsn, at: u64) -> bool {
 fn check_reported(
     found: &[Appended],
     recovered: &Recovered,
-    journal: &Journal,
+    subject: &RememberingLog,
     number: u64,
     at: u64,
 ) {
@@ -79,20 +79,20 @@ fn check_reported(
             .any(|corruption| is_in(one, corruption))
     };
     let known = |one: &&Appended| {
-        let before = journal.appended.iter().filter(|other| {
+        let before = subject.appended.iter().filter(|other| {
             base <= other.end && other.end <= base + first && other.origin() == one.origin()
         });
         before.count() > 0
     };
     for lost in &unannounced {
         assert!(first + range.bytes <= lost.position.offset, "byte {at}");
-        let mut records = journal.appended.iter().filter(|one| is_in(one, lost));
+        let mut records = subject.appended.iter().filter(|one| is_in(one, lost));
         assert!(
             !records.any(|one| known(&one)),
             "byte {at}: its origin was known"
         );
     }
-    let kept: Vec<&Appended> = journal
+    let kept: Vec<&Appended> = subject
         .appended
         .iter()
         .filter(|one| !is_lost(one))
@@ -102,11 +102,11 @@ fn check_reported(
 
 #[test]
 fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
-    let (journal, durable) = with_sync_point();
-    let length = journal.disk.bytes(&segment(1)).unwrap().len() as u64;
+    let (subject, durable) = with_sync_point();
+    let length = subject.disk.bytes(&segment(1)).unwrap().len() as u64;
     let (mut reported, mut cut, stride) = (0, 0, tandem_support::tier::size(23, 1));
     for at in (0..length).step_by(stride) {
-        let disk = flip(&journal, 1, at);
+        let disk = flip(&subject, 1, at);
         match read_back(&disk, Lsn::ZERO) {
             Err(error) => {
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData);
@@ -117,20 +117,20 @@ fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
                     "{text}"
                 );
             }
-            Ok((found, _)) if is_padding(&journal, Lsn::ZERO, at) => {
-                assert_eq!(found, journal.appended);
+            Ok((found, _)) if is_padding(&subject, Lsn::ZERO, at) => {
+                assert_eq!(found, subject.appended);
             }
             Ok((found, recovered)) if Lsn(at) < durable => {
-                check_reported(&found, &recovered, &journal, 1, at);
+                check_reported(&found, &recovered, &subject, 1, at);
                 assert_eq!(recovered.torn_bytes, 0, "byte {at}");
                 reported += 1;
             }
             Ok((found, recovered)) => {
                 assert_eq!(recovered.corruptions, [], "byte {at}");
                 assert!(recovered.torn_bytes > 0, "byte {at}");
-                assert_eq!(found, journal.appended[..found.len()], "byte {at}");
-                assert!(found.len() >= journal.count_upto(durable), "byte {at}");
-                let mut again = Journal::open(&disk, u64::MAX);
+                assert_eq!(found, subject.appended[..found.len()], "byte {at}");
+                assert!(found.len() >= subject.count_upto(durable), "byte {at}");
+                let mut again = RememberingLog::open(&disk, u64::MAX);
                 assert_eq!(again.recovered.torn_bytes, 0, "byte {at} was cut already");
                 again.append(0, 10);
                 again.sync();
@@ -152,25 +152,25 @@ fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
 /// Maximum size of the first head of an empty log.
 const FIRST_HEAD_BYTES: u64 = 20;
 
-/// Returns a journal with several segments that are written but not synced.
-fn rolled() -> Journal {
-    let mut journal = Journal::open(&SimDisk::default(), 3_000);
+/// Returns a subject with several segments that are written but not synced.
+fn rolled() -> RememberingLog {
+    let mut subject = RememberingLog::open(&SimDisk::default(), 3_000);
     for length in [400, 10, 900, 2_000, 300, 800, 1_500, 60, 700, 5] {
-        journal.append(length % 3, length as usize);
-        journal.flush().unwrap();
+        subject.append(length % 3, length as usize);
+        subject.flush().unwrap();
     }
-    journal
+    subject
 }
 
 #[test]
 fn a_flipped_byte_in_an_unsynced_closed_segment_truncates_the_log_there() {
-    let journal = rolled();
-    let segments = journal.log.segments();
+    let subject = rolled();
+    let segments = subject.log.segments();
     let mut cut = 0;
     for info in &segments[..segments.len() - 1] {
-        let length = journal.disk.bytes(&segment(info.number)).unwrap().len() as u64;
+        let length = subject.disk.bytes(&segment(info.number)).unwrap().len() as u64;
         for at in 0..length {
-            let disk = flip(&journal, info.number, at);
+            let disk = flip(&subject, info.number, at);
             let case = format!("segment {} byte {at}", info.number);
             if info.number == 1 && at < FIRST_HEAD_BYTES {
                 // The first head of a log is always durable, and a sync point says so.
@@ -179,22 +179,22 @@ fn a_flipped_byte_in_an_unsynced_closed_segment_truncates_the_log_there() {
             }
             let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
             assert_eq!(recovered.corruptions, [], "{case}");
-            assert_eq!(found, journal.appended[..found.len()], "{case}");
-            let before = journal
+            assert_eq!(found, subject.appended[..found.len()], "{case}");
+            let before = subject
                 .appended
                 .iter()
                 .take_while(|one| one.end <= info.base + at);
             assert!(found.len() >= before.count(), "{case}");
-            if is_padding(&journal, info.base, at) {
-                assert_eq!(found, journal.appended, "{case}");
+            if is_padding(&subject, info.base, at) {
+                assert_eq!(found, subject.appended, "{case}");
                 continue;
             }
-            assert!(found.len() < journal.appended.len(), "{case}");
+            assert!(found.len() < subject.appended.len(), "{case}");
             let newest = recovered.position.segment;
             let left = disk.files_in(std::path::Path::new("log"));
             assert_eq!(left.last(), Some(&segment(newest)), "{case}");
             assert!(newest <= info.number.max(1), "{case}");
-            let mut again = Journal::open(&disk, 3_000);
+            let mut again = RememberingLog::open(&disk, 3_000);
             assert_eq!(again.recovered.torn_bytes, 0, "{case}: cut already");
             again.append(0, 2_990);
             again.append(1, 20);
@@ -212,19 +212,19 @@ fn a_flipped_byte_in_an_unsynced_closed_segment_truncates_the_log_there() {
 
 #[test]
 fn every_flipped_byte_of_a_closed_segment_is_reported() {
-    let mut journal = rolled();
-    journal.sync();
+    let mut subject = rolled();
+    subject.sync();
     // Its batch carries the sync point.
-    journal.append(0, 10);
-    journal.flush().unwrap();
-    let segments = journal.log.segments();
+    subject.append(0, 10);
+    subject.flush().unwrap();
+    let segments = subject.log.segments();
     assert!(segments.len() >= 3);
     for info in &segments[..segments.len() - 1] {
-        let length = journal.disk.bytes(&segment(info.number)).unwrap().len() as u64;
+        let length = subject.disk.bytes(&segment(info.number)).unwrap().len() as u64;
         for at in 0..length {
-            match read_back(&flip(&journal, info.number, at), Lsn::ZERO) {
+            match read_back(&flip(&subject, info.number, at), Lsn::ZERO) {
                 Ok((found, recovered)) => {
-                    check_reported(&found, &recovered, &journal, info.number, at);
+                    check_reported(&found, &recovered, &subject, info.number, at);
                 }
                 Err(error) => {
                     assert_eq!(error.kind(), io::ErrorKind::InvalidData);
@@ -237,62 +237,62 @@ fn every_flipped_byte_of_a_closed_segment_is_reported() {
 
 #[test]
 fn a_durable_last_segment_with_a_damaged_head_is_not_removed() {
-    let mut journal = Journal::open(&SimDisk::default(), 500);
-    journal.append(0, 600);
-    journal.append(0, 10);
-    journal.sync();
-    journal.append(0, 20);
-    journal.sync();
-    let newest = journal.log.newest();
+    let mut subject = RememberingLog::open(&SimDisk::default(), 500);
+    subject.append(0, 600);
+    subject.append(0, 10);
+    subject.sync();
+    subject.append(0, 20);
+    subject.sync();
+    let newest = subject.log.newest();
     assert_eq!(newest, 2);
     let error =
-        read_back(&flip(&journal, newest, 9), Lsn::ZERO).expect_err("its records were durable");
+        read_back(&flip(&subject, newest, 9), Lsn::ZERO).expect_err("its records were durable");
     assert!(error.to_string().contains("log.0000000002"), "{error}");
 }
 
 #[test]
 fn a_closed_segment_that_ends_early_is_reported() {
-    let mut journal = Journal::open(&SimDisk::default(), 300);
+    let mut subject = RememberingLog::open(&SimDisk::default(), 300);
     for _ in 0..8 {
-        journal.append(0, 120);
+        subject.append(0, 120);
     }
-    journal.sync();
-    journal.append(0, 20);
-    journal.flush().unwrap();
-    let bytes = journal.disk.bytes(&segment(1)).unwrap();
-    let second = journal.log.segments()[1].base;
+    subject.sync();
+    subject.append(0, 20);
+    subject.flush().unwrap();
+    let bytes = subject.disk.bytes(&segment(1)).unwrap();
+    let second = subject.log.segments()[1].base;
     // Truncates at the end of a record, so that all remaining entries are complete.
-    let cut = journal
+    let cut = subject
         .appended
         .iter()
         .rev()
         .find(|one| one.end < second)
         .unwrap()
         .end;
-    let disk = journal.disk.copy();
+    let disk = subject.disk.copy();
     disk.put(&segment(1), bytes[..cut.0 as usize].to_vec());
     let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
     assert_eq!(recovered.corruptions.len(), 1);
     assert_eq!(recovered.corruptions[0].position.offset, cut.0);
     assert_eq!(recovered.corruptions[0].bytes, second - cut);
     assert_eq!(recovered.corruptions[0].damage, Damage::Missing);
-    assert_eq!(found.len(), journal.appended.len() - 1);
+    assert_eq!(found.len(), subject.appended.len() - 1);
 }
 
 #[test]
 fn a_closed_segment_that_was_never_durable_may_end_anywhere() {
-    let journal = rolled();
-    let segments = journal.log.segments();
+    let subject = rolled();
+    let segments = subject.log.segments();
     for info in &segments[..segments.len() - 1] {
-        let bytes = journal.disk.bytes(&segment(info.number)).unwrap();
+        let bytes = subject.disk.bytes(&segment(info.number)).unwrap();
         for length in 0..bytes.len() {
-            let disk = journal.disk.copy();
+            let disk = subject.disk.copy();
             disk.put(&segment(info.number), bytes[..length].to_vec());
-            let whole = journal.count_upto(info.base + length as u64);
-            let mut again = Journal::open(&disk, 3_000);
+            let whole = subject.count_upto(info.base + length as u64);
+            let mut again = RememberingLog::open(&disk, 3_000);
             let case = format!("segment {} cut at {length}", info.number);
             assert_eq!(again.recovered.corruptions, [], "{case}");
-            assert_eq!(again.appended, journal.appended[..whole], "{case}");
+            assert_eq!(again.appended, subject.appended[..whole], "{case}");
             again.append(2, 3_100);
             again.append(0, 5);
             again.sync();
@@ -305,8 +305,8 @@ fn a_closed_segment_that_was_never_durable_may_end_anywhere() {
 
 #[test]
 fn the_head_of_another_segment_is_not_mistaken_for_a_torn_one() {
-    let journal = rolled();
-    let disk = journal.disk.copy();
+    let subject = rolled();
+    let disk = subject.disk.copy();
     disk.put(&segment(2), disk.bytes(&segment(3)).unwrap());
     let error = read_back(&disk, Lsn::ZERO).expect_err("a whole head of another segment");
     assert!(error.to_string().contains("log.0000000002"), "{error}");
@@ -315,10 +315,13 @@ fn the_head_of_another_segment_is_not_mistaken_for_a_torn_one() {
 
 #[test]
 fn segments_of_two_logs_that_overlap_are_refused() {
-    let (journal, mut other) = (rolled(), Journal::open(&SimDisk::default(), u64::MAX));
+    let (subject, mut other) = (
+        rolled(),
+        RememberingLog::open(&SimDisk::default(), u64::MAX),
+    );
     other.append(0, 9_000);
     other.flush().unwrap();
-    let disk = journal.disk.copy();
+    let disk = subject.disk.copy();
     disk.put(&segment(1), other.disk.bytes(&segment(1)).unwrap());
     let known = Known {
         drops_unreadable: true,
@@ -336,14 +339,14 @@ fn segments_of_two_logs_that_overlap_are_refused() {
 
 #[test]
 fn a_segment_that_is_missing_is_reported() {
-    let mut journal = Journal::open(&SimDisk::default(), 300);
+    let mut subject = RememberingLog::open(&SimDisk::default(), 300);
     for _ in 0..12 {
-        journal.append(0, 120);
+        subject.append(0, 120);
     }
-    journal.sync();
-    let segments = journal.log.segments();
+    subject.sync();
+    let segments = subject.log.segments();
     assert!(segments.len() >= 4);
-    let disk = journal.disk.copy();
+    let disk = subject.disk.copy();
     tandem_store::disk::Disk::remove(&disk, &segment(2)).unwrap();
     let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
     let lost = segments[1].base..segments[2].base;
@@ -355,7 +358,7 @@ fn a_segment_that_is_missing_is_reported() {
     );
     assert_eq!(
         found.len(),
-        journal.count_upto(lost.start) + journal.appended.len() - journal.count_upto(lost.end)
+        subject.count_upto(lost.start) + subject.appended.len() - subject.count_upto(lost.end)
     );
     // Segments before a gap that replay does not need are leftovers of a purge, and are removed.
     let (_, recovered) = read_back(&disk, segments[2].base).unwrap();
@@ -366,15 +369,15 @@ fn a_segment_that_is_missing_is_reported() {
 
 #[test]
 fn damage_before_the_checkpoint_is_not_a_torn_tail_and_later_appends_are_recovered() {
-    let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
+    let mut subject = RememberingLog::open(&SimDisk::default(), u64::MAX);
     for length in [100, 200, 300] {
-        journal.append(0, length);
+        subject.append(0, length);
     }
     // Synced and checkpointed, but no later batch carries a sync point of it.
-    let checkpoint = journal.sync();
-    let last = journal.appended[1].end.0;
+    let checkpoint = subject.sync();
+    let last = subject.appended[1].end.0;
     for spoil in [true, false] {
-        let disk = journal.disk.copy();
+        let disk = subject.disk.copy();
         let mut bytes = disk.bytes(&segment(1)).unwrap();
         if spoil {
             bytes[last as usize + 30] ^= 4;
@@ -387,7 +390,7 @@ fn damage_before_the_checkpoint_is_not_a_torn_tail_and_later_appends_are_recover
         assert_eq!(recovered.corruptions.len(), 1);
         assert_eq!(recovered.corruptions[0].position.offset, last);
         assert!(recovered.base + recovered.position.offset >= checkpoint);
-        let mut again = Journal::open_from(&disk, u64::MAX, checkpoint);
+        let mut again = RememberingLog::open_from(&disk, u64::MAX, checkpoint);
         assert!(
             again.head() >= checkpoint,
             "otherwise the next replay would skip new records"
@@ -397,27 +400,27 @@ fn damage_before_the_checkpoint_is_not_a_torn_tail_and_later_appends_are_recover
         let (found, _) = read_back(&disk, checkpoint).unwrap();
         assert_eq!((found.len(), &found), (1, &again.appended));
         let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
-        assert_eq!(found, [&journal.appended[..2], &again.appended].concat());
+        assert_eq!(found, [&subject.appended[..2], &again.appended].concat());
         assert_eq!(recovered.corruptions.len(), 1, "it stays reported");
     }
 }
 
 #[test]
 fn origins_whose_announcement_is_damaged_are_not_mistaken_for_others() {
-    let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
-    journal.append(0, 20);
-    journal.sync();
+    let mut subject = RememberingLog::open(&SimDisk::default(), u64::MAX);
+    subject.append(0, 20);
+    subject.sync();
     // Origin 1 is announced at the offset that will be damaged.
-    let offset = journal.head().0;
-    journal.append(1, 31_000);
-    journal.append(0, 3_000);
+    let offset = subject.head().0;
+    subject.append(1, 31_000);
+    subject.append(0, 3_000);
     for number in [2, 1, 0, 2] {
-        journal.append(number, 50);
+        subject.append(number, 50);
     }
-    journal.sync();
-    journal.append(0, 60);
-    journal.sync();
-    let (found, recovered) = read_back(&flip(&journal, 1, offset + 9), Lsn::ZERO).unwrap();
+    subject.sync();
+    subject.append(0, 60);
+    subject.sync();
+    let (found, recovered) = read_back(&flip(&subject, 1, offset + 9), Lsn::ZERO).unwrap();
     assert!(
         recovered.corruptions.len() > 1,
         "a damaged range, and records of unknown origins"

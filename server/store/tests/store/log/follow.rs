@@ -1,13 +1,13 @@
 //! A reader that follows a growing log, and one whose segment is purged.
 
-use super::journal::Journal;
+use super::remembering::RememberingLog;
 use std::sync::Arc;
 use tandem_sim::disk::SimDisk;
 use tandem_store::Lsn;
 use tandem_store::log::{Class, LogReader, ReadError, RecentBudget};
 
-fn open(journal: &Journal, lsn: Lsn) -> LogReader {
-    LogReader::open(Arc::clone(&journal.log), lsn).unwrap()
+fn open(subject: &RememberingLog, lsn: Lsn) -> LogReader {
+    LogReader::open(Arc::clone(&subject.log), lsn).unwrap()
 }
 
 /// Reads all records up to the limit.
@@ -27,34 +27,34 @@ fn records(reader: &mut LogReader, limit: Lsn) -> Vec<Vec<u8>> {
 #[test]
 fn a_reader_follows_a_growing_log_across_segments() {
     for segment_bytes in [1, 500, 40_000, u64::MAX] {
-        let mut journal = Journal::open(&SimDisk::default(), segment_bytes);
-        let mut reader = open(&journal, Lsn::ZERO);
+        let mut subject = RememberingLog::open(&SimDisk::default(), segment_bytes);
+        let mut reader = open(&subject, Lsn::ZERO);
         let mut seen = Vec::new();
         for round in 0..120usize {
-            journal.append(
+            subject.append(
                 round as u32 % 3,
                 [3, 40_000, 90, 700, 32_750][round % 5] + round,
             );
             assert_eq!(
-                records(&mut reader, journal.log.written()),
+                records(&mut reader, subject.log.written()),
                 Vec::<Vec<u8>>::new()
             );
             if round % 3 == 2 {
-                journal.flush().unwrap();
-                seen.extend(records(&mut reader, journal.log.written()));
-                assert_eq!(seen.len(), journal.appended.len());
+                subject.flush().unwrap();
+                seen.extend(records(&mut reader, subject.log.written()));
+                assert_eq!(seen.len(), subject.appended.len());
             }
             if round % 10 == 9 {
-                journal.log.sync().unwrap();
+                subject.log.sync().unwrap();
             }
         }
-        let written = journal.records();
+        let written = subject.records();
         assert_eq!(seen, written, "segments of {segment_bytes}");
-        for info in journal.log.segments() {
-            let mut late = open(&journal, info.base);
-            let skipped = journal.count_upto(info.base);
+        for info in subject.log.segments() {
+            let mut late = open(&subject, info.base);
+            let skipped = subject.count_upto(info.base);
             assert_eq!(
-                records(&mut late, journal.log.written()),
+                records(&mut late, subject.log.written()),
                 written[skipped..]
             );
         }
@@ -69,49 +69,49 @@ fn recent_entries_equal_those_in_the_file_for_any_budget() {
         (u64::MAX, 1 << 20),
         (u64::MAX, 0),
     ] {
-        let mut journal = Journal::open(&SimDisk::default(), segment_bytes);
-        let mut reader = open(&journal, Lsn::ZERO);
+        let mut subject = RememberingLog::open(&SimDisk::default(), segment_bytes);
+        let mut reader = open(&subject, Lsn::ZERO);
         reader.keep_recent(&RecentBudget::new(budget));
         let mut seen = Vec::new();
         for round in 0..120usize {
-            let earlier = journal.log.written();
-            journal.append(0, [3, 40_000, 90, 300_000, 32_750][round % 5] + round);
-            journal.flush().unwrap();
+            let earlier = subject.log.written();
+            subject.append(0, [3, 40_000, 90, 300_000, 32_750][round % 5] + round);
+            subject.flush().unwrap();
             if round % 3 == 2 {
                 seen.extend(records(&mut reader, earlier));
                 reader.rest();
             }
         }
-        seen.extend(records(&mut reader, journal.log.written()));
-        assert!(seen == journal.records(), "{segment_bytes}, {budget}");
+        seen.extend(records(&mut reader, subject.log.written()));
+        assert!(seen == subject.records(), "{segment_bytes}, {budget}");
     }
 }
 
 #[test]
 fn recent_entries_are_not_read_from_the_file() {
-    let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
-    let mut reader = open(&journal, journal.log.written());
+    let mut subject = RememberingLog::open(&SimDisk::default(), u64::MAX);
+    let mut reader = open(&subject, subject.log.written());
     reader.keep_recent(&RecentBudget::new(1_000));
-    journal.append(0, 500);
-    journal.sync();
-    let limit = journal.log.written();
-    journal
+    subject.append(0, 500);
+    subject.sync();
+    let limit = subject.log.written();
+    subject
         .disk
-        .flip(&super::journal::segment(1), limit.0 as usize - 100, 1);
-    assert_eq!(records(&mut reader, limit), journal.records());
+        .flip(&super::remembering::segment(1), limit.0 as usize - 100, 1);
+    assert_eq!(records(&mut reader, limit), subject.records());
 }
 
 #[test]
 fn readers_share_a_budget_and_return_what_they_have_read() {
-    let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
+    let mut subject = RememberingLog::open(&SimDisk::default(), u64::MAX);
     let budget = RecentBudget::new(1_000);
-    let [mut first, mut second] = [(); 2].map(|()| open(&journal, journal.log.written()));
+    let [mut first, mut second] = [(); 2].map(|()| open(&subject, subject.log.written()));
     first.keep_recent(&budget);
     second.keep_recent(&budget);
     let mut write = || {
-        journal.append(0, 600);
-        journal.flush().unwrap();
-        journal.log.written()
+        subject.append(0, 600);
+        subject.flush().unwrap();
+        subject.log.written()
     };
     for _ in 0..2 {
         let limit = write();
@@ -135,41 +135,41 @@ fn readers_share_a_budget_and_return_what_they_have_read() {
 fn a_reader_on_a_full_disk_sees_only_complete_entries() {
     for room in (0..2_000).step_by(13) {
         let disk = SimDisk::default();
-        let mut journal = Journal::open(&disk, 900);
-        journal.append(0, 100);
-        journal.flush().unwrap();
-        let mut reader = open(&journal, Lsn::ZERO);
-        let mut seen = records(&mut reader, journal.log.written());
+        let mut subject = RememberingLog::open(&disk, 900);
+        subject.append(0, 100);
+        subject.flush().unwrap();
+        let mut reader = open(&subject, Lsn::ZERO);
+        let mut seen = records(&mut reader, subject.log.written());
         disk.set_capacity(Some(disk.used_bytes() + room));
         for length in [300, 500, 700] {
-            journal.append(0, length);
+            subject.append(0, length);
         }
-        let _full = journal.flush();
-        seen.extend(records(&mut reader, journal.log.written()));
+        let _full = subject.flush();
+        seen.extend(records(&mut reader, subject.log.written()));
         disk.set_capacity(None);
-        journal.sync();
-        seen.extend(records(&mut reader, journal.log.written()));
-        assert_eq!(seen, journal.records(), "room {room}");
+        subject.sync();
+        seen.extend(records(&mut reader, subject.log.written()));
+        assert_eq!(seen, subject.records(), "room {room}");
     }
 }
 
 #[test]
 fn a_reader_whose_segment_was_purged_gets_an_error() {
-    let mut journal = Journal::open(&SimDisk::default(), 200);
+    let mut subject = RememberingLog::open(&SimDisk::default(), 200);
     for _ in 0..10 {
-        journal.append(0, 150);
+        subject.append(0, 150);
     }
-    journal.sync();
-    let limit = journal.log.written();
-    let segments = journal.log.segments();
+    subject.sync();
+    let limit = subject.log.written();
+    let segments = subject.log.segments();
     assert!(segments.len() > 4);
-    let mut at_the_end = open(&journal, segments[0].base);
+    let mut at_the_end = open(&subject, segments[0].base);
     let first = records(&mut at_the_end, segments[1].base);
-    assert_eq!(first.len(), journal.count_upto(segments[1].base));
-    let mut knows_the_next = open(&journal, segments[0].base);
+    assert_eq!(first.len(), subject.count_upto(segments[1].base));
+    let mut knows_the_next = open(&subject, segments[0].base);
     assert!(knows_the_next.next(limit).unwrap().is_some());
     for info in &segments[..3] {
-        journal.log.remove_oldest(info.number).unwrap();
+        subject.log.remove_oldest(info.number).unwrap();
     }
     assert!(matches!(
         at_the_end.next(limit),
@@ -190,27 +190,27 @@ fn a_reader_whose_segment_was_purged_gets_an_error() {
         matches!(result, Err(ReadError::Purged { .. })),
         "{result:?}"
     );
-    let gone = LogReader::open(Arc::clone(&journal.log), segments[1].base);
+    let gone = LogReader::open(Arc::clone(&subject.log), segments[1].base);
     assert!(matches!(gone, Err(ReadError::Purged { .. })));
-    let mut kept = open(&journal, segments[3].base);
-    let skipped = journal.count_upto(segments[3].base);
+    let mut kept = open(&subject, segments[3].base);
+    let skipped = subject.count_upto(segments[3].base);
     assert_eq!(
         records(&mut kept, limit).len(),
-        journal.appended.len() - skipped
+        subject.appended.len() - skipped
     );
 }
 
 #[test]
 fn a_reader_reports_the_position_of_damage_and_stays_there() {
-    let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
+    let mut subject = RememberingLog::open(&SimDisk::default(), u64::MAX);
     for length in [100, 70_000, 100] {
-        journal.append(0, length);
+        subject.append(0, length);
     }
-    journal.sync();
-    let path = super::journal::segment(1);
-    journal.disk.flip(&path, 40_000, 1);
-    let mut reader = open(&journal, Lsn::ZERO);
-    let limit = journal.log.written();
+    subject.sync();
+    let path = super::remembering::segment(1);
+    subject.disk.flip(&path, 40_000, 1);
+    let mut reader = open(&subject, Lsn::ZERO);
+    let limit = subject.log.written();
     for _ in 0..3 {
         assert!(
             reader.next(limit).unwrap().is_some(),

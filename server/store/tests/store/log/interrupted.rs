@@ -1,6 +1,6 @@
 //! Recovery that is interrupted by a power loss after any of its steps.
 
-use super::journal::{Journal, read_back, read_through};
+use super::remembering::{RememberingLog, read_back, read_through};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -88,21 +88,21 @@ impl Disk for FailingDisk {
     }
 }
 
-/// Returns a crashed journal of several segments, most of them unsynced.
-fn crashed(round: usize, how: Crash) -> Journal {
+/// Returns a crashed subject of several segments, most of them unsynced.
+fn crashed(round: usize, how: Crash) -> RememberingLog {
     let mut numbers = fastrand::Rng::with_seed(round as u64 * 977 + 11);
-    let mut journal = Journal::open(&SimDisk::default(), 600);
+    let mut subject = RememberingLog::open(&SimDisk::default(), 600);
     for at in 0..12 {
         let length = [10, 200, 500][numbers.usize(..3)];
-        journal.append(numbers.usize(..3) as u32, length);
+        subject.append(numbers.usize(..3) as u32, length);
         if at == round % 5 {
-            journal.sync();
+            subject.sync();
         } else {
-            journal.flush().unwrap();
+            subject.flush().unwrap();
         }
     }
-    journal.disk.crash(how, &mut |count| numbers.usize(..count));
-    journal
+    subject.disk.crash(how, &mut |count| numbers.usize(..count));
+    subject
 }
 
 #[test]
@@ -112,9 +112,9 @@ fn a_recovery_that_is_interrupted_after_any_step_is_completed_by_the_next() {
     for round in 0..300 {
         let how = [Crash::Power, Crash::Process][round % 2];
         for steps in 0.. {
-            let journal = crashed(round, how);
-            let disk = journal.disk.clone();
-            let safe = journal.count_upto(journal.log.durable());
+            let subject = crashed(round, how);
+            let disk = subject.disk.clone();
+            let safe = subject.count_upto(subject.log.durable());
             let ending: Arc<dyn Disk> = Arc::new(FailingDisk {
                 disk: disk.clone(),
                 left: Arc::new(AtomicUsize::new(steps)),
@@ -125,9 +125,9 @@ fn a_recovery_that_is_interrupted_after_any_step_is_completed_by_the_next() {
                 Err(_) => None,
             };
             disk.crash(Crash::Power, &mut |count| numbers.usize(..count));
-            let mut next = Journal::open(&disk, 600);
+            let mut next = RememberingLog::open(&disk, 600);
             assert_eq!(next.recovered.corruptions, [], "{case}");
-            assert!(journal.appended.starts_with(&next.appended), "{case}");
+            assert!(subject.appended.starts_with(&next.appended), "{case}");
             let kept = done.unwrap_or(safe);
             assert!(next.appended.len() >= kept, "{case}: {kept} were durable");
             for _ in 0..5 {

@@ -1,6 +1,6 @@
 //! Segment boundaries do not affect the records that are read.
 
-use super::journal::{Journal, read_back, segment};
+use super::remembering::{RememberingLog, read_back, segment};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_sim::disk::{Crash, SimDisk};
@@ -14,16 +14,16 @@ fn records_are_read_back_for_all_sizes_of_segments_and_records() {
         let disk = SimDisk::default();
         let mut written = Vec::new();
         for _ in 0..3 {
-            let mut journal = Journal::open(&disk, segment_bytes);
-            assert_eq!(journal.appended, written, "segments of {segment_bytes}");
+            let mut subject = RememberingLog::open(&disk, segment_bytes);
+            assert_eq!(subject.appended, written, "segments of {segment_bytes}");
             for length in [5, 32_768, 100, 70_000, 32_000, 0, 761, 200_000, 3] {
-                journal.append(length as u32 % 4, length);
+                subject.append(length as u32 % 4, length);
                 if length % 2 == 1 {
-                    journal.flush().unwrap();
+                    subject.flush().unwrap();
                 }
             }
-            journal.sync();
-            written = journal.appended;
+            subject.sync();
+            written = subject.appended;
         }
         let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
         assert_eq!(found, written, "segments of {segment_bytes}");
@@ -33,78 +33,78 @@ fn records_are_read_back_for_all_sizes_of_segments_and_records() {
 
 #[test]
 fn replay_can_begin_at_every_record() {
-    let mut journal = Journal::open(&SimDisk::default(), 2_000);
+    let mut subject = RememberingLog::open(&SimDisk::default(), 2_000);
     for round in 0..30 {
-        journal.append(round % 3, 37 * round as usize);
+        subject.append(round % 3, 37 * round as usize);
         if round % 4 == 0 {
-            journal.sync();
+            subject.sync();
         }
     }
-    journal.sync();
-    for at in 0..journal.appended.len() {
-        let (found, _) = read_back(&journal.disk, journal.appended[at].end).unwrap();
-        assert_eq!(found, journal.appended[at + 1..]);
+    subject.sync();
+    for at in 0..subject.appended.len() {
+        let (found, _) = read_back(&subject.disk, subject.appended[at].end).unwrap();
+        assert_eq!(found, subject.appended[at + 1..]);
     }
 }
 
 #[test]
 fn a_head_has_the_version_vector_at_the_start_of_its_segment() {
-    let mut journal = Journal::open(&SimDisk::default(), 400);
+    let mut subject = RememberingLog::open(&SimDisk::default(), 400);
     for _ in 0..20 {
-        journal.append(0, 100);
+        subject.append(0, 100);
     }
-    journal.sync();
-    let (_, recovered) = read_back(&journal.disk, Lsn::ZERO).unwrap();
+    subject.sync();
+    let (_, recovered) = read_back(&subject.disk, Lsn::ZERO).unwrap();
     assert!(recovered.segments.len() > 3);
     assert_eq!(
         recovered.segments.into_values().collect::<Vec<_>>(),
-        journal.log.segments()
+        subject.log.segments()
     );
-    for info in journal.log.segments() {
+    for info in subject.log.segments() {
         let held = info.vv.high(tandem_merge::OriginIndex(0));
-        assert_eq!(held, journal.count_upto(info.base) as u64);
+        assert_eq!(held, subject.count_upto(info.base) as u64);
     }
 }
 
 #[test]
 fn segments_that_were_not_synced_are_one_torn_tail() {
-    let mut journal = Journal::open(&SimDisk::default(), 300);
-    journal.append(0, 200);
-    let durable = journal.sync();
-    let syncs = journal.disk.syncs();
+    let mut subject = RememberingLog::open(&SimDisk::default(), 300);
+    subject.append(0, 200);
+    let durable = subject.sync();
+    let syncs = subject.disk.syncs();
     for _ in 0..6 {
-        journal.append(0, 200);
+        subject.append(0, 200);
     }
-    journal.flush().unwrap();
-    assert_eq!(journal.disk.syncs(), syncs, "no writer waits for the disk");
-    assert_eq!(journal.log.durable(), durable);
-    let newest = journal.log.newest();
+    subject.flush().unwrap();
+    assert_eq!(subject.disk.syncs(), syncs, "no writer waits for the disk");
+    assert_eq!(subject.log.durable(), durable);
+    let newest = subject.log.newest();
     assert!(newest > 2);
-    journal.disk.crash(Crash::Power, &mut |_| 0);
-    let (found, recovered) = read_back(&journal.disk, Lsn::ZERO).unwrap();
+    subject.disk.crash(Crash::Power, &mut |_| 0);
+    let (found, recovered) = read_back(&subject.disk, Lsn::ZERO).unwrap();
     assert_eq!(recovered.corruptions, []);
-    assert_eq!(found, journal.appended[..1]);
+    assert_eq!(found, subject.appended[..1]);
     for number in 2..=newest {
-        let gone = journal.disk.bytes(&segment(number)).is_none();
+        let gone = subject.disk.bytes(&segment(number)).is_none();
         assert!(gone, "segment {number} has no head and is removed");
     }
 }
 
 #[test]
 fn a_sync_saves_closed_segments_and_creates_the_next_file() {
-    let mut journal = Journal::open(&SimDisk::default(), 300);
+    let mut subject = RememberingLog::open(&SimDisk::default(), 300);
     for _ in 0..6 {
-        journal.append(0, 200);
+        subject.append(0, 200);
     }
-    journal.sync();
-    assert!(!journal.log.has_ended());
-    let newest = journal.log.newest();
-    assert_eq!(journal.log.segments().len() as u64, newest);
-    let ahead = journal.disk.bytes(&segment(newest + 1));
+    subject.sync();
+    assert!(!subject.log.has_ended());
+    let newest = subject.log.newest();
+    assert_eq!(subject.log.segments().len() as u64, newest);
+    let ahead = subject.disk.bytes(&segment(newest + 1));
     assert_eq!(ahead, Some(Vec::new()), "empty, and not of the log yet");
-    journal.disk.crash(Crash::Power, &mut |_| 0);
-    let mut again = Journal::open(&journal.disk, 300);
-    assert_eq!(again.appended, journal.appended);
+    subject.disk.crash(Crash::Power, &mut |_| 0);
+    let mut again = RememberingLog::open(&subject.disk, 300);
+    assert_eq!(again.appended, subject.appended);
     again.append(0, 200);
     again.sync();
     let creates = again.disk.creates();
@@ -120,11 +120,11 @@ fn a_sync_saves_closed_segments_and_creates_the_next_file() {
 
 #[test]
 fn segments_roll_while_other_threads_sync() {
-    let mut journal = Journal::open(&SimDisk::default(), 300);
+    let mut subject = RememberingLog::open(&SimDisk::default(), 300);
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         for _ in 0..3 {
-            let log = Arc::clone(&journal.log);
+            let log = Arc::clone(&subject.log);
             scope.spawn(|| {
                 let log = log;
                 let mut durable = Lsn::ZERO;
@@ -137,15 +137,15 @@ fn segments_roll_while_other_threads_sync() {
         }
         let _stop = Stop(&is_done);
         for _ in 0..20_000 {
-            journal.append(0, 100);
-            journal.flush().unwrap();
+            subject.append(0, 100);
+            subject.flush().unwrap();
         }
     });
-    assert!(journal.log.newest() > 5_000);
-    assert_eq!(journal.sync(), journal.head());
-    journal.disk.crash(Crash::Power, &mut |_| 0);
-    let (found, recovered) = read_back(&journal.disk, Lsn::ZERO).unwrap();
-    assert_eq!(found.len(), journal.appended.len());
-    assert!(found == journal.appended);
+    assert!(subject.log.newest() > 5_000);
+    assert_eq!(subject.sync(), subject.head());
+    subject.disk.crash(Crash::Power, &mut |_| 0);
+    let (found, recovered) = read_back(&subject.disk, Lsn::ZERO).unwrap();
+    assert_eq!(found.len(), subject.appended.len());
+    assert!(found == subject.appended);
     assert_eq!((recovered.corruptions.len(), recovered.torn_bytes), (0, 0));
 }

@@ -1,13 +1,13 @@
-//! `TANDEM HANDOVER FOLLOW`, `READ` and `CHANGES`, with which a client uses its [journal](crate::feed::journal).
+//! `TANDEM HANDOVER FOLLOW`, `READ` and `CHANGES`, with which a client uses its [key changes](crate::feed::key_changes).
 
 use super::flow::Flow;
-use crate::feed::journal::Entries;
+use crate::feed::key_changes::Entries;
 use crate::state::server::Server;
 use anyhow::{Context as _, Result};
 use std::sync::Arc;
 use tandem_execute::{Env, KeyState, Style, execute};
 use tandem_merge::Objects as _;
-use tandem_proto::admin::JournalCommand;
+use tandem_proto::admin::KeyChangesCommand;
 use tandem_proto::command::lookup;
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_store::{Database, Observer, read_copies};
@@ -30,19 +30,19 @@ const READS: [&str; 13] = [
     "BF.SCANDUMP",
 ];
 
-pub(super) fn run(server: &Arc<Server>, client: u64, command: JournalCommand) -> Flow {
+pub(super) fn run(server: &Arc<Server>, client: u64, command: KeyChangesCommand) -> Flow {
     let server = Arc::clone(server);
     let current = server.instance.store.numberings().current().stored(0);
-    // The job can outlast the session, which closes the journal, so the job must not open it.
-    let stored = server.feed.journals.open(client, current);
+    // The job can outlast the session, which stops following, so the job must not begin to follow.
+    let stored = server.feed.key_followers.open(client, current);
     Flow::Spawn(Box::pin(async move {
         let answer = block_in_place(|| -> Result<Vec<u8>> {
             let database = server.instance.store.open_stored(stored)?;
             match &command {
-                JournalCommand::Follow(keys) => follow(&server, client, database, keys),
-                JournalCommand::Read(words) => read(&server, client, database, words),
-                JournalCommand::Changes => {
-                    let entries = server.feed.journals.take(client, current);
+                KeyChangesCommand::Follow(keys) => follow(&server, client, database, keys),
+                KeyChangesCommand::Read(words) => read(&server, client, database, words),
+                KeyChangesCommand::Changes => {
+                    let entries = server.feed.key_followers.take(client, current);
                     Ok(encoded(Protocol::Resp2, |reply| write(&entries, reply)))
                 }
             }
@@ -73,7 +73,7 @@ fn follow(server: &Server, client: u64, database: &Database, keys: &[Vec<u8>]) -
             };
             state.expiry_ms()
         })?;
-        server.feed.journals.follow(client, key, expiry_ms);
+        server.feed.key_followers.follow(client, key, expiry_ms);
         drop(locked);
     }
     Ok(b"+OK\r\n".to_vec())
@@ -91,7 +91,7 @@ fn read(server: &Server, client: u64, database: &Database, words: &[Vec<u8>]) ->
     let key = spec.keys_in(&args).next().context("READ needs a key")?;
     let present = server.instance.clock.present();
     let locked = database.lock_one(key, present.now)?;
-    let base = server.feed.journals.base(client, key);
+    let base = server.feed.key_followers.base(client, key);
     let time = base.as_ref().map_or(present, |base| base.time);
     let answer = locked.read(|view| {
         let state = KeyState {
@@ -120,7 +120,7 @@ fn read(server: &Server, client: u64, database: &Database, words: &[Vec<u8>]) ->
     })?;
     if answer.is_err() {
         // A checkpoint may have removed a page of the base.
-        server.feed.journals.give_up(client, key);
+        server.feed.key_followers.give_up(client, key);
     }
     Ok(answer?)
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use tandem_operator_core::view;
-use tandem_proto::admin::HandOverCommand;
+use tandem_proto::admin::CutOverCommand;
 use tandem_proto::value::Value;
 use tandem_proto::{Address, Wording};
 use tokio::time::{Instant, sleep};
@@ -74,7 +74,7 @@ async fn define(target: &mut Remote, (functions, users): &(Bytes, Vec<Bytes>)) -
 
 impl Copier {
     /// Compares all keys once, and then tries to move the clients within a pause of their writes.
-    pub(super) async fn hand_over(
+    pub(super) async fn cut_over(
         &mut self,
         redirect_to: Option<&Address>,
         kept_settings: &[String],
@@ -129,7 +129,7 @@ impl Copier {
         let begun = Instant::now();
         let (id, first) = cluster_of(&self.target)?;
         let address = redirect_to.cloned().unwrap_or(first);
-        match call(&mut self.source, HandOverCommand::Pause).await? {
+        match call(&mut self.source, CutOverCommand::Pause).await? {
             Value::Error(text) => return Ok(Err(text)),
             name => self.awaited = Some(word(name)?),
         }
@@ -155,7 +155,7 @@ impl Copier {
         {
             return Ok(Err("the copy was not complete within the pause".to_owned()));
         }
-        let reply = call(&mut self.source, HandOverCommand::To(address)).await?;
+        let reply = call(&mut self.source, CutOverCommand::To(address)).await?;
         let Some(refusal) = reply.to_refusal() else {
             return Ok(Ok(()));
         };

@@ -36,7 +36,7 @@ pub trait ReportStore: std::fmt::Debug + Send + Sync + 'static {
 
 /// Reports of one resource.
 #[derive(Debug)]
-pub struct Journal {
+pub struct FailoverReports {
     resource: ResourceName,
     store: Box<dyn ReportStore>,
     announcer: Announcer,
@@ -106,8 +106,8 @@ impl Entry {
     }
 }
 
-impl Journal {
-    /// Creates a journal that continues the numbering of the `recent` reports.
+impl FailoverReports {
+    /// Creates reports that continue the numbering of the `recent` reports.
     pub fn new(
         resource: ResourceName,
         store: Box<dyn ReportStore>,
@@ -307,9 +307,9 @@ mod tests {
         let old = InstanceName::parse("sm-a-0").unwrap();
         let before = Services::from([(resource.service(SUFFIX_RW), vec![old])]);
         let (announcer, mut announcements) = Announcer::channel();
-        let journal = Journal::new(resource, Box::new(Nowhere), Vec::new(), announcer);
-        journal.open(serde_json::from_value(start).unwrap(), &before, 1000);
-        journal.update(|report| {
+        let failovers = FailoverReports::new(resource, Box::new(Nowhere), Vec::new(), announcer);
+        failovers.open(serde_json::from_value(start).unwrap(), &before, 1000);
+        failovers.update(|report| {
             report.is_single = true;
             let phases = [
                 Phase::Promoted,

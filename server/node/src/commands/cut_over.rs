@@ -8,7 +8,7 @@
 //! a second, and no write falls between the copy and the redirection.
 
 use super::flow::Flow;
-use crate::state::pause::{HandOverPause, Paused};
+use crate::state::pause::{CutOverPause, Paused};
 use crate::state::pause_guard::{COMMANDS_TIMEOUT, PauseGuard};
 use crate::state::server::Server;
 use anyhow::{Context as _, Result, ensure};
@@ -18,7 +18,7 @@ use tandem_instance::base::random::random_hex;
 use tandem_instance::caller::Caller;
 use tandem_instance::succession::KEY;
 use tandem_merge::NEVER;
-use tandem_proto::admin::HandOverCommand;
+use tandem_proto::admin::CutOverCommand;
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::shards::Successor;
 use tandem_proto::{Code, Refusal, Value};
@@ -29,7 +29,7 @@ use tokio::task::block_in_place;
 const PAUSE_MAX: Duration = Duration::from_millis(800);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub(super) fn run(server: &Arc<Server>, client: u64, command: HandOverCommand) -> Flow {
+pub(super) fn run(server: &Arc<Server>, client: u64, command: CutOverCommand) -> Flow {
     let server = Arc::clone(server);
     Flow::Spawn(Box::pin(async move {
         let answer =
@@ -42,7 +42,7 @@ pub(super) fn run(server: &Arc<Server>, client: u64, command: HandOverCommand) -
 }
 
 /// `prefix` begins the names of this client's pauses. Blocks.
-fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Result<Value> {
+fn answer(server: &Arc<Server>, prefix: &str, command: CutOverCommand) -> Result<Value> {
     let _step = server.instance.succession.step.lock();
     let (instance, successor) = (&server.instance, server.instance.succession.successor());
     ensure!(
@@ -51,21 +51,21 @@ fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Resul
     );
     let is_alone = instance.meta().groups().len() <= 1 && !instance.catalog.is_in_use();
     ensure!(
-        matches!(command, HandOverCommand::Status | HandOverCommand::Undo)
+        matches!(command, CutOverCommand::Status | CutOverCommand::Undo)
             || (is_alone && !instance.shards.is_enabled() && !instance.import.is_active()),
         "only a single master without duplications and imports can hand over its keys"
     );
     match command {
-        HandOverCommand::Status => return Ok(Value::Bulk(serde_json::to_vec(&successor)?)),
-        HandOverCommand::Scripts => {
+        CutOverCommand::Status => return Ok(Value::Bulk(serde_json::to_vec(&successor)?)),
+        CutOverCommand::Scripts => {
             let bodies = server.scripts.loaded().into_iter();
             return Ok(Value::Array(bodies.map(Value::Bulk).collect()));
         }
-        HandOverCommand::Undo => store(server, None)?,
+        CutOverCommand::Undo => store(server, None)?,
         _ if instance.succession.is_complete() => anyhow::bail!("a cluster has taken over already"),
-        HandOverCommand::Begin(cluster) => {
+        CutOverCommand::Begin(cluster) => {
             // Another tool must not complete it with the address of its own cluster.
-            server.hand_over.lock().take();
+            server.cut_over.lock().take();
             store(
                 server,
                 Some(&Successor {
@@ -74,18 +74,18 @@ fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Resul
                 }),
             )?;
         }
-        HandOverCommand::Pause => {
+        CutOverCommand::Pause => {
             let name = pause(server, format!("{prefix}{}", random_hex(16)))?;
             return Ok(Value::Bulk(name.into_bytes()));
         }
-        HandOverCommand::To(address) => {
+        CutOverCommand::To(address) => {
             let pause = server
-                .hand_over
+                .cut_over
                 .lock()
                 .take_if(|it| it.name.starts_with(prefix));
             let pause = pause.filter(|it| it.origin == instance.current_origin());
             let _pause = pause.context("the pause has ended; try again")?;
-            let mut successor = successor.context("no hand-over has begun")?;
+            let mut successor = successor.context("no cut-over has begun")?;
             successor.address = Some(address);
             store(server, Some(&successor))?;
             tracing::info!(cluster = successor.cluster, "a cluster has taken over");
@@ -96,7 +96,7 @@ fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Resul
 
 fn pause(server: &Arc<Server>, name: String) -> Result<String> {
     let (instance, end) = (&server.instance, Instant::now() + PAUSE_MAX);
-    *server.hand_over.lock() = Some(HandOverPause {
+    *server.cut_over.lock() = Some(CutOverPause {
         name: name.clone(),
         origin: instance.current_origin(),
         _guard: Box::new(PauseGuard::new(Arc::clone(server), Paused::Writes)),
@@ -104,7 +104,7 @@ fn pause(server: &Arc<Server>, name: String) -> Result<String> {
     let (held, own) = (Arc::clone(server), name.clone());
     server.spawn(async move {
         tokio::time::sleep_until(end.into()).await;
-        held.hand_over.lock().take_if(|it| it.name == own);
+        held.cut_over.lock().take_if(|it| it.name == own);
     });
     ensure!(
         server.await_commands(PAUSE_MAX) && !server.scripts.is_busy(),

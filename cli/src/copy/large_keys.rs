@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use tandem_proto::admin::{AdminCommand, JournalCommand};
+use tandem_proto::admin::{AdminCommand, KeyChangesCommand};
 use tandem_proto::value::{Value, decode};
 
 use super::transfer::{Mode, Outcome, copy_keys};
@@ -18,7 +18,7 @@ const LARGE_BYTES: usize = 4 << 20;
 /// Size above which a key is followed once it has changed, while fewer than [`FOLLOWED_MAX`] keys are.
 const CHANGED_BYTES: usize = 64 << 10;
 const FOLLOWED_MAX: usize = 100_000;
-/// Number of large keys that are copied before the source's journal is emptied.
+/// Number of large keys that are copied before their changes are fetched.
 const STEP_KEYS: usize = 32;
 /// Time without a change after which a followed key is worth comparing.
 const QUIET_PERIOD: Duration = Duration::from_secs(10);
@@ -32,23 +32,23 @@ pub(super) enum Cause {
     Difference,
 }
 
-/// The tool's side of the source's journal.
+/// The large keys whose changes the source keeps.
 #[derive(Default)]
-pub(super) struct Journal {
-    /// Keys that the target has, except for their changes in the journal, and when each was last written there.
+pub(super) struct LargeKeyCopy {
+    /// Keys that the target has, except for the changes that the source keeps, and when each was last written there.
     followed: BTreeMap<Bytes, Instant>,
     /// Keys that are no longer followed, and have to be copied again.
     pub(super) due: BTreeSet<Bytes>,
 }
 
-fn args(command: JournalCommand) -> Vec<Bytes> {
-    AdminCommand::Journal(command).to_args()
+fn args(command: KeyChangesCommand) -> Vec<Bytes> {
+    AdminCommand::KeyChanges(command).to_args()
 }
 
-impl Journal {
-    /// Returns `None` if the source keeps no journals, like release 0.1.0.
+impl LargeKeyCopy {
+    /// Returns `None` if the source keeps no changes, like release 0.1.0.
     pub(super) async fn open(source: &mut Remote) -> Result<Option<Self>> {
-        let reply = source.call(&args(JournalCommand::Changes)).await?;
+        let reply = source.call(&args(KeyChangesCommand::Changes)).await?;
         Ok(reply.as_error().is_none().then(Self::default))
     }
 
@@ -99,7 +99,7 @@ impl Journal {
             copy_keys(source, target, &keys, Mode::UpTo(bytes_max), &mut on_bytes).await?;
         for keys in std::mem::take(&mut outcome.large).chunks(STEP_KEYS) {
             source
-                .ask(&args(JournalCommand::Follow(keys.to_vec())))
+                .ask(&args(KeyChangesCommand::Follow(keys.to_vec())))
                 .await?;
             let step = copy_keys(source, target, keys, Mode::Followed, &mut on_bytes).await?;
             let copied = keys.iter().filter(|key| !step.failures.contains_key(*key));
@@ -120,7 +120,7 @@ impl Journal {
     ) -> Result<usize> {
         let mut request = Request::default();
         let mut sent = Vec::new();
-        for entry in list(source.ask(&args(JournalCommand::Changes)).await?)? {
+        for entry in list(source.ask(&args(KeyChangesCommand::Changes)).await?)? {
             let [key, commands, expiry] = tuple(entry)?;
             let key = word(key)?;
             if !self.followed.contains_key(&key) {
@@ -162,7 +162,8 @@ fn write(
     request.push(&[b"PERSIST", key]);
     request.push(&[b"EXISTS", key]);
     while !commands.is_empty() {
-        let (command, length) = decode(commands)?.context("a command in the journal is cut off")?;
+        let (command, length) =
+            decode(commands)?.context("a command among the changes is cut off")?;
         commands = &commands[length..];
         let command = words(command)?;
         // This omits `MULTI` and `EXEC`: the target has no clients yet, and limits the size of a transaction.
@@ -183,18 +184,18 @@ fn is_applied(replies: &[Value]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Cause, Instant, Journal, QUIET_PERIOD, Value, is_applied};
+    use super::{Cause, Instant, LargeKeyCopy, QUIET_PERIOD, Value, is_applied};
 
     #[test]
     fn a_quiet_key_is_compared_and_copied_again_if_it_differs() {
         let keys = [b"k".to_vec()];
         let now = Instant::now();
-        let mut journal = Journal::default();
-        journal.followed.insert(b"k".to_vec(), now);
-        assert!(journal.is_busy(b"k", now));
-        assert!(!journal.is_busy(b"k", now + QUIET_PERIOD));
-        assert_eq!(journal.select(&keys, Cause::Change).len(), 0);
-        assert_eq!(journal.select(&keys, Cause::Difference), keys);
+        let mut large_keys = LargeKeyCopy::default();
+        large_keys.followed.insert(b"k".to_vec(), now);
+        assert!(large_keys.is_busy(b"k", now));
+        assert!(!large_keys.is_busy(b"k", now + QUIET_PERIOD));
+        assert_eq!(large_keys.select(&keys, Cause::Change).len(), 0);
+        assert_eq!(large_keys.select(&keys, Cause::Difference), keys);
     }
 
     #[test]

@@ -17,13 +17,13 @@ use tandem_store::log::{
 pub(crate) const DIRECTORY: &str = "log";
 
 /// A minimal [`Tail`]: a frame, with the origins and version vector for its segment heads.
-pub(crate) struct JournalTail {
+pub(crate) struct MinimalTail {
     frame: Frame,
     pub(crate) origins: Origins,
     pub(crate) vv: VersionVector,
 }
 
-impl Tail for JournalTail {
+impl Tail for MinimalTail {
     fn frame(&mut self) -> &mut Frame {
         &mut self.frame
     }
@@ -42,16 +42,16 @@ impl Appended {
     }
 }
 
-/// Damage found when opening a journal.
+/// Damage found when opening a subject.
 pub(crate) struct FoundDamage {
     pub(crate) corruptions: Vec<Corruption>,
     pub(crate) torn_bytes: u64,
 }
 
-pub(crate) struct Journal {
+pub(crate) struct RememberingLog {
     pub(crate) disk: SimDisk,
     pub(crate) log: Arc<Log>,
-    pub(crate) tail: Mutex<JournalTail, order::Commit>,
+    pub(crate) tail: Mutex<MinimalTail, order::Commit>,
     pub(crate) appended: Vec<Appended>,
     pub(crate) recovered: FoundDamage,
     sequences: Vec<u64>,
@@ -117,7 +117,7 @@ pub(crate) fn read_through(
     Ok((found, recovered))
 }
 
-impl Journal {
+impl RememberingLog {
     /// Opens or creates the log on this disk.
     pub(crate) fn open(disk: &SimDisk, segment_bytes: u64) -> Self {
         Self::open_from(disk, segment_bytes, Lsn::ZERO)
@@ -143,7 +143,7 @@ impl Journal {
         Self {
             disk: disk.clone(),
             log: Arc::new(log),
-            tail: Mutex::new(JournalTail { frame, origins, vv }),
+            tail: Mutex::new(MinimalTail { frame, origins, vv }),
             appended,
             recovered: found,
             sequences,

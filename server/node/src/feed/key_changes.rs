@@ -1,4 +1,4 @@
-//! The changes of chosen keys as commands, so that a hand-over copies a large key only once.
+//! The changes of chosen keys as commands, so that a cut-over copies a large key only once.
 //!
 //! ```text
 //! follow ─ the client reads the key ─ take ─ take ─ ...
@@ -40,7 +40,7 @@ pub(crate) type Entries = BTreeMap<Vec<u8>, Option<Entry>>;
 
 /// The keys that one client follows.
 #[derive(Debug, Default)]
-struct Journal {
+struct KeyChanges {
     /// The stored number of their database.
     database: u32,
     followed: BTreeSet<Vec<u8>>,
@@ -49,7 +49,7 @@ struct Journal {
     bytes: usize,
 }
 
-impl Journal {
+impl KeyChanges {
     fn follows(&self, database: u32, key: &[u8]) -> bool {
         self.database == database && self.followed.contains(key)
     }
@@ -88,24 +88,24 @@ impl Journal {
     }
 }
 
-/// The journals of all clients.
+/// The key changes of all clients.
 #[derive(Debug, Default)]
-pub(crate) struct Journals {
+pub(crate) struct KeyFollowers {
     /// False only if no key is followed. Changes under the lock.
     is_on: AtomicBool,
-    by_client: Mutex<BTreeMap<u64, Journal>>,
+    by_client: Mutex<BTreeMap<u64, KeyChanges>>,
 }
 
-impl Journals {
+impl KeyFollowers {
     pub(super) fn is_on(&self) -> bool {
         self.is_on.load(Ordering::Relaxed)
     }
 
-    /// Opens a journal for a stored database, unless the client has one. Returns the database of the journal.
+    /// Begins to keep changes of a stored database, unless the client follows one already. Returns the followed one.
     pub(crate) fn open(&self, client: u64, database: u32) -> u32 {
-        let empty = || Journal {
+        let empty = || KeyChanges {
             database,
-            ..Journal::default()
+            ..KeyChanges::default()
         };
         self.by_client
             .lock()
@@ -115,32 +115,32 @@ impl Journals {
     }
 
     pub(crate) fn close(&self, client: u64) {
-        let mut journals = self.by_client.lock();
-        let _closed = journals.remove(&client);
+        let mut by_client = self.by_client.lock();
+        let _closed = by_client.remove(&client);
         self.is_on
-            .fetch_and(!journals.is_empty(), Ordering::Relaxed);
-        // Writers must not wait while the journal is freed.
-        drop(journals);
+            .fetch_and(!by_client.is_empty(), Ordering::Relaxed);
+        // Writers must not wait while the changes are freed.
+        drop(by_client);
     }
 
     /// Follows a key from its current state. The caller holds the lock of the key.
     pub(crate) fn follow(&self, client: u64, key: &[u8], expiry_ms: Option<u64>) {
-        if let Some(journal) = self.by_client.lock().get_mut(&client) {
+        if let Some(changes) = self.by_client.lock().get_mut(&client) {
             self.is_on.store(true, Ordering::Relaxed);
-            journal.followed.insert(key.to_vec());
+            changes.followed.insert(key.to_vec());
             let entry = Entry {
                 expiry_ms,
                 is_new: true,
                 ..Entry::default()
             };
-            journal.replace(key, Some(entry));
+            changes.replace(key, Some(entry));
         }
     }
 
     /// Returns the state that the client has to read instead of the current one. The caller holds the lock of the key.
     pub(crate) fn base(&self, client: u64, key: &[u8]) -> Option<Arc<Base>> {
-        let journals = self.by_client.lock();
-        journals
+        let by_client = self.by_client.lock();
+        by_client
             .get(&client)?
             .entries
             .get(key)?
@@ -151,8 +151,8 @@ impl Journals {
 
     /// Stops following a key. The next take reports that.
     pub(crate) fn give_up(&self, client: u64, key: &[u8]) {
-        if let Some(journal) = self.by_client.lock().get_mut(&client) {
-            journal.give_up(key);
+        if let Some(changes) = self.by_client.lock().get_mut(&client) {
+            changes.give_up(key);
         }
     }
 
@@ -160,21 +160,21 @@ impl Journals {
         self.by_client
             .lock()
             .values_mut()
-            .for_each(Journal::give_up_all);
+            .for_each(KeyChanges::give_up_all);
     }
 
-    /// Empties a journal. `database` differs from that of the journal after a `SWAPDB`.
+    /// Takes a client's changes. `database` differs from the followed one after a `SWAPDB`.
     pub(crate) fn take(&self, client: u64, database: u32) -> Entries {
-        let mut journals = self.by_client.lock();
-        let Some(journal) = journals.get_mut(&client) else {
+        let mut by_client = self.by_client.lock();
+        let Some(changes) = by_client.get_mut(&client) else {
             return Entries::new();
         };
-        if journal.database != database {
-            journal.give_up_all();
-            journal.database = database;
+        if changes.database != database {
+            changes.give_up_all();
+            changes.database = database;
         }
-        journal.bytes = 0;
-        std::mem::take(&mut journal.entries)
+        changes.bytes = 0;
+        std::mem::take(&mut changes.entries)
     }
 
     /// Notes a record while its keys are locked. `marker` is a value that no list contains.
@@ -187,9 +187,9 @@ impl Journals {
         bytes_max: usize,
     ) {
         if record.is_flush {
-            let mut journals = self.by_client.lock();
-            let flushed = journals.values_mut().filter(|it| it.database == database);
-            return flushed.for_each(Journal::give_up_all);
+            let mut by_client = self.by_client.lock();
+            let flushed = by_client.values_mut().filter(|it| it.database == database);
+            return flushed.for_each(KeyChanges::give_up_all);
         }
         for change in &record.keys {
             let key = change.key;
@@ -208,7 +208,7 @@ impl Journals {
                 now: time.now,
                 wall_ms: time.wall_ms,
             });
-            // This may read from the disk, so the journals are not locked.
+            // This may read from the disk, so the changes are not locked.
             let described = read_copies(|| {
                 let mut out = Commands::for_tandem(bytes_max);
                 if !describe_content(
@@ -225,13 +225,16 @@ impl Journals {
                     needs_base: !matches!(after.kind()?, Kind::Hash | Kind::Set | Kind::Zset),
                 })
             });
-            let mut journals = self.by_client.lock();
-            for journal in journals.values_mut().filter(|it| it.follows(database, key)) {
+            let mut by_client = self.by_client.lock();
+            for changes in by_client
+                .values_mut()
+                .filter(|it| it.follows(database, key))
+            {
                 let Ok(Some(described)) = &described else {
-                    journal.give_up(key);
+                    changes.give_up(key);
                     continue;
                 };
-                let Some(entry) = journal.append(key, &described.commands, bytes_max) else {
+                let Some(entry) = changes.append(key, &described.commands, bytes_max) else {
                     continue;
                 };
                 entry.expiry_ms = described.expiry_ms;
