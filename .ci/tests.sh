@@ -160,6 +160,20 @@ step_slow() {
     TANDEM_THOROUGH=1 run_together "${BEFORE_RELEASE[@]}"
 }
 
+# under_valgrind ARGUMENT...: runs these tests, and fails if there are none. Leaks do not count.
+under_valgrind() {
+    local runner='["valgrind", "--quiet", "--error-exitcode=99", "--fair-sched=yes"]'
+    cargo_test --config "target.'cfg(unix)'.runner = $runner" "$@" 2>&1 | record
+    [ "$(total passed "$WORK/last.log")" -gt 0 ] || fail "no test has run for: $*"
+}
+
+step_valgrind() {
+    install_from_debian valgrind valgrind
+    under_valgrind --lib -- lua:: aio:: crew:: prefetch::
+    under_valgrind --test sandbox
+    under_valgrind --test server direct_reads::
+}
+
 step_libraries() {
     local status=0
     optimise

@@ -17,6 +17,7 @@ jobs:
         include:
           - step: seeds
           - step: slow
+          - step: valgrind
           - step: libraries
           - step: upgrades
           - step: driver

@@ -3,37 +3,14 @@
 
 use crate::site::{Site, split};
 use crate::world::{World, list};
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 use tandem_execute::fast;
 use tandem_merge::{EffectWriter, Objects};
 use tandem_proto::{Protocol, Reply, command};
 
-thread_local! {
-    static TAKEN: Cell<usize> = const { Cell::new(0) };
+/// Returns the bytes that this thread allocates during `run`.
+fn allocated_by(run: impl FnOnce()) -> usize {
+    allocation_counter::measure(run).bytes_total as usize
 }
-
-/// Wraps the system allocator, and counts the bytes that each thread requests.
-struct Counting;
-
-// SAFETY: every call is forwarded unchanged to the system allocator. Counting only touches a thread-local cell, which
-// does not allocate.
-#[expect(unsafe_code, reason = "the trait of an allocator is unsafe")]
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        TAKEN.with(|taken| taken.set(taken.get() + layout.size()));
-        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: the caller upholds the contract of `GlobalAlloc`.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-}
-
-#[global_allocator]
-static ALLOCATOR: Counting = Counting;
 
 /// Returns the bytes that the hot path allocates when a command runs for the second time.
 fn taken(site: &Site, line: &str) -> usize {
@@ -64,9 +41,7 @@ fn taken(site: &Site, line: &str) -> usize {
         effects.clear();
     };
     run();
-    let before = TAKEN.with(Cell::get);
-    run();
-    TAKEN.with(Cell::get) - before
+    allocated_by(run)
 }
 
 #[test]
@@ -160,9 +135,9 @@ fn stream_commands_take_no_more_memory_with_a_larger_backlog() {
         "XTRIM s MINID 20 DELREF",
     ] {
         let [small, large] = worlds.each_mut().map(|world| {
-            let before = TAKEN.with(Cell::get);
-            assert_eq!(world.run(0, line).as_error(), None, "{line}");
-            TAKEN.with(Cell::get) - before
+            allocated_by(|| {
+                assert_eq!(world.run(0, line).as_error(), None, "{line}");
+            })
         });
         assert!(large < 3 * small, "{line}: {small} and {large} bytes");
     }
