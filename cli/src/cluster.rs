@@ -14,7 +14,7 @@ use tandem_operator_core::view;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{ArrivalPhase, Assignment, Map, ShardStatus};
 use tandem_proto::value::Value;
-use tandem_proto::{Address, Code};
+use tandem_proto::{Address, Code, ShardId};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::exchange::field;
@@ -39,12 +39,12 @@ pub(crate) struct Unavailable(pub(crate) String);
 pub(crate) enum Goal {
     /// The shard that serves this partition.
     Partition(u32),
-    Shard(u32),
+    Shard(ShardId),
 }
 
 /// A connection to a shard.
 pub(crate) struct Visit {
-    pub(crate) shard: u32,
+    pub(crate) shard: ShardId,
     pub(crate) server: Connection,
     pub(crate) endpoint: Box<Endpoint>,
 }
@@ -54,14 +54,14 @@ pub(crate) struct Cluster {
     /// The newest map that any shard has shown.
     pub(crate) map: Map,
     /// The shard that the user has named.
-    pub(crate) given_shard: u32,
+    pub(crate) given_shard: ShardId,
     given: Endpoint,
     /// Whether that shard is called at the user's address, because the one in the map is not open yet.
     keeps_address: bool,
     /// In quorum mode, the addresses of the instances of each shard.
-    nodes: BTreeMap<u32, Vec<Address>>,
+    nodes: BTreeMap<ShardId, Vec<Address>>,
     /// The address at which each shard has last answered.
-    reached: BTreeMap<u32, Endpoint>,
+    reached: BTreeMap<ShardId, Endpoint>,
     password_variable: &'static str,
 }
 
@@ -185,7 +185,7 @@ impl Cluster {
         Ok(visit)
     }
 
-    async fn open(&mut self, shard: u32) -> Result<(Visit, ShardStatus)> {
+    async fn open(&mut self, shard: ShardId) -> Result<(Visit, ShardStatus)> {
         let (visit, status) = Box::pin(self.reach(shard)).await?;
         self.learn(&visit, &status);
         Ok((visit, status))
@@ -193,7 +193,7 @@ impl Cluster {
 
     /// Connects to the master of a shard. The address in the map does not follow an election without the operator, so
     /// the instances of a quorum are asked as well.
-    async fn reach(&self, shard: u32) -> Result<(Visit, ShardStatus)> {
+    async fn reach(&self, shard: ShardId) -> Result<(Visit, ShardStatus)> {
         let listed = self.endpoint(shard);
         let listed = listed
             .with_context(|| format!("shard {shard} has been removed; repeat the command"))?;
@@ -216,7 +216,7 @@ impl Cluster {
     }
 
     /// Connects to the `rw-port` of the instance with this client port, if it takes the writes of the shard.
-    async fn enter_at(&self, shard: u32, node: &Address) -> Option<(Visit, ShardStatus)> {
+    async fn enter_at(&self, shard: ShardId, node: &Address) -> Option<(Visit, ShardStatus)> {
         let (_, status) = self
             .ask_master(shard, redirected(&self.given, node))
             .await?;
@@ -228,19 +228,19 @@ impl Cluster {
             .await
     }
 
-    async fn ask_master(&self, shard: u32, endpoint: Endpoint) -> Option<(Visit, ShardStatus)> {
+    async fn ask_master(&self, shard: ShardId, endpoint: Endpoint) -> Option<(Visit, ShardStatus)> {
         let (visit, status) = self.ask(shard, endpoint).await.ok()?;
         status.entrance_port.is_some().then_some((visit, status))
     }
 
     /// Iterates over the shards that the tool may call.
-    pub(crate) fn scope(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn scope(&self) -> impl Iterator<Item = ShardId> {
         let all = self.map.shards.keys().copied();
         all.filter(|shard| !self.keeps_address || *shard == self.given_shard)
     }
 
     /// Iterates over those of them that own or receive partitions.
-    pub(crate) fn used(&self) -> impl Iterator<Item = u32> {
+    pub(crate) fn used(&self) -> impl Iterator<Item = ShardId> {
         self.scope()
             .filter(|shard| self.map.partitions.iter().any(|it| it.involves(*shard)))
     }
@@ -252,7 +252,7 @@ impl Cluster {
             .collect()
     }
 
-    pub(crate) fn endpoint(&self, shard: u32) -> Option<Endpoint> {
+    pub(crate) fn endpoint(&self, shard: ShardId) -> Option<Endpoint> {
         let mut endpoint = self.given.clone();
         if !(self.keeps_address && shard == self.given_shard) {
             endpoint.server.address = self.map.shards.get(&shard)?.primary.to_string();
@@ -261,7 +261,7 @@ impl Cluster {
     }
 
     /// Connects to an address, and checks that it leads to the shard.
-    async fn ask(&self, shard: u32, endpoint: Endpoint) -> Result<(Visit, ShardStatus)> {
+    async fn ask(&self, shard: ShardId, endpoint: Endpoint) -> Result<(Visit, ShardStatus)> {
         let asking = Box::pin(async {
             let mut server = endpoint.connect(self.password_variable).await?;
             let status = shard_status(&mut server).await?;

@@ -8,6 +8,7 @@ use jiff::Timestamp;
 use tandem_link::backup::Head;
 use tandem_operator_core::instance_client::{Connection, call_for_bytes};
 use tandem_operator_core::view::{self, Progress};
+use tandem_proto::ShardId;
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::shards::{Map, Partition};
 use tandem_proto::status::Role;
@@ -54,7 +55,7 @@ pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Man
         backup = saved.with_context(|| format!("failed to back up partition {number}"))?;
     }
     // A shard without partitions may be starting or ending, and must not prevent a backup.
-    let mut others: Vec<u32> = cluster.map.shards.keys().copied().collect();
+    let mut others: Vec<ShardId> = cluster.map.shards.keys().copied().collect();
     others.retain(|shard| !functions.contains_key(shard));
     for shard in others {
         let read = async { libraries(&mut cluster.visit(Goal::Shard(shard)).await?.server).await };
@@ -129,7 +130,7 @@ async fn save_partition(
 }
 
 /// Returns the libraries that any shard has. Clients load them into each shard, so shards can differ.
-fn unite(by_shard: BTreeMap<u32, Libraries>) -> Libraries {
+fn unite(by_shard: BTreeMap<ShardId, Libraries>) -> Libraries {
     let mut all = Libraries::new();
     for (shard, libraries) in by_shard {
         for (name, code) in libraries {
@@ -207,7 +208,7 @@ pub(super) async fn restore(
 
 async fn restore_functions(
     cluster: &mut Cluster,
-    shards: BTreeSet<u32>,
+    shards: BTreeSet<ShardId>,
     dump: &[u8],
     outcome: &mut Outcome,
 ) -> Result<()> {

@@ -15,7 +15,7 @@ use tandem_operator_core::instance_client::{Connection, Endpoint, full_status};
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::Value;
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, ShardId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::sharded;
@@ -48,9 +48,11 @@ impl Whereabouts {
         let Some(cluster) = &mut self.cluster else {
             return self.group.primary(given).await;
         };
-        match cluster.visit(Goal::Shard(0)).await {
+        match cluster.visit(Goal::Shard(ShardId::FIRST)).await {
             Ok(visit) => *visit.endpoint,
-            Err(_) => cluster.endpoint(0).unwrap_or_else(|| given.clone()),
+            Err(_) => cluster
+                .endpoint(ShardId::FIRST)
+                .unwrap_or_else(|| given.clone()),
         }
     }
 }
@@ -59,7 +61,7 @@ pub(super) struct Source {
     /// The group of a single server.
     group: KnownGroup,
     /// By number of the shard.
-    servers: BTreeMap<u32, Connection>,
+    servers: BTreeMap<ShardId, Connection>,
     cluster: Option<Cluster>,
     pub(super) data_set: String,
     /// The server's clock at the start.
@@ -67,7 +69,7 @@ pub(super) struct Source {
     /// Server id, epoch and incarnation under which a single server writes.
     pub(super) writer: Option<(ServerId, Epoch, u64)>,
     /// The same by number of the shard.
-    pub(super) shard_writers: BTreeMap<u32, (ServerId, Epoch, u64)>,
+    pub(super) shard_writers: BTreeMap<ShardId, (ServerId, Epoch, u64)>,
     /// The records of a cluster that were read.
     position: Position,
     /// For each partition, the time up to which those are all.
@@ -87,7 +89,7 @@ impl Source {
         group.learn(&status);
         let mut source = Self {
             group,
-            servers: [(shard.unwrap_or(0), server)].into(),
+            servers: [(shard.unwrap_or(ShardId::FIRST), server)].into(),
             data_set: cluster
                 .as_ref()
                 .map_or(status.cluster_id, |it| sharded::data_set(&it.map)),

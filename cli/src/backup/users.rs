@@ -10,7 +10,7 @@ use anyhow::{Context as _, Result};
 use tandem_link::backup::{Head, SavedUsers};
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure};
 use tandem_operator_core::view;
-use tandem_proto::Code;
+use tandem_proto::{Code, ShardId};
 use tokio::time::{Instant, sleep};
 
 use super::archive::{Archive, Manifest};
@@ -64,11 +64,11 @@ pub(super) async fn restore_to_cluster(
     users: &SavedUsers,
     missing: Missing,
 ) -> Result<()> {
-    if users.is_empty() || !cluster.scope().any(|shard| shard == 0) {
+    if users.is_empty() || !cluster.scope().any(|shard| shard == ShardId::FIRST) {
         return Ok(());
     }
     let work = async |mut visit: Visit| restore(&mut visit.server, users, missing).await;
-    Box::pin(cluster.attempt(Goal::Shard(0), work)).await
+    Box::pin(cluster.attempt(Goal::Shard(ShardId::FIRST), work)).await
 }
 
 /// Restores users to a master.

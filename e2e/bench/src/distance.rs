@@ -10,9 +10,9 @@ use tandem_e2e::client::{wait_for, watch_for};
 use tandem_e2e::process::output_of;
 use tandem_e2e::story::Proxy;
 use tandem_e2e::story::ports::{self, LINK_OFFSET};
-use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{Assignment, Map, Partition, Shard};
+use tandem_proto::{Address, ShardId};
 
 use super::check::{key_count, load_incompressible, samples_are_whole};
 use super::pair::Pair;
@@ -163,13 +163,17 @@ fn move_partition(case: &Case<'_>) -> Result<Vec<Duration>> {
         },
         replicas: None,
     };
-    let publish = |epoch: u64, old_port: u16, to: Option<u32>| -> Result<()> {
-        for (shard, server) in [(0, &old), (1, &new)] {
+    let publish = |epoch: u64, old_port: u16, to: Option<ShardId>| -> Result<()> {
+        for (shard, server) in [(ShardId(0), &old), (ShardId(1), &new)] {
             let map = Map {
                 id: "bench".into(),
                 epoch,
-                shards: [(0, shard_at(old_port)), (1, shard_at(new.port()))].into(),
-                partitions: vec![Partition::new(0, 0, to)],
+                shards: [
+                    (ShardId(0), shard_at(old_port)),
+                    (ShardId(1), shard_at(new.port())),
+                ]
+                .into(),
+                partitions: vec![Partition::new(ShardId(0), 0, to)],
             };
             let set = AdminCommand::Shards(ShardsCommand::Set(Assignment { shard, map }));
             server.client()?.ask(set.to_args())?;
@@ -181,6 +185,6 @@ fn move_partition(case: &Case<'_>) -> Result<Vec<Duration>> {
         old.client()?.ask(["DEL", "probe"]).map(Some)
     })?;
     let values = case.load(&old)?;
-    publish(2, port, Some(1))?;
+    publish(2, port, Some(ShardId(1)))?;
     Ok(vec![case.time_copy(&proxy, &new, &values)?])
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use serde::de::DeserializeOwned;
+use tandem_proto::ShardId;
 use tandem_proto::shards::{ArrivalPhase, Map, ShardStatus};
 use tandem_proto::status::InstanceStatus;
 
@@ -43,8 +44,8 @@ pub(super) struct Sighting {
     /// Number of the move among those of the partition.
     pub(super) number: u32,
     pub(super) phase: Phase,
-    pub(super) from: u32,
-    pub(super) to: u32,
+    pub(super) from: ShardId,
+    pub(super) to: ShardId,
 }
 
 /// Connections to the masters of all shards.
@@ -54,7 +55,7 @@ pub(super) struct Watcher {
     /// The newest map that a shard has had.
     pub(super) map: Map,
     /// The connection to each master, and its process.
-    masters: BTreeMap<u32, (Client, u32)>,
+    masters: BTreeMap<ShardId, (Client, u32)>,
 }
 
 impl Watcher {
@@ -68,13 +69,18 @@ impl Watcher {
     }
 
     /// Returns the numbers of the known shards.
-    pub(super) fn shards(&self) -> Vec<u32> {
-        let others = self.map.shards.keys().copied().filter(|it| *it > 0);
-        others.chain([0]).collect()
+    pub(super) fn shards(&self) -> Vec<ShardId> {
+        let others = self
+            .map
+            .shards
+            .keys()
+            .copied()
+            .filter(|it| *it != ShardId::FIRST);
+        others.chain([ShardId::FIRST]).collect()
     }
 
     /// Returns the process of a shard's master, if that has answered the last question.
-    pub(super) fn master(&self, shard: u32) -> Option<u32> {
+    pub(super) fn master(&self, shard: ShardId) -> Option<u32> {
         Some(self.masters.get(&shard)?.1)
     }
 
@@ -97,7 +103,7 @@ impl Watcher {
     }
 
     /// Returns the moves that a shard reports.
-    pub(super) fn look_at(&mut self, shard: u32) -> Result<Vec<Sighting>> {
+    pub(super) fn look_at(&mut self, shard: ShardId) -> Result<Vec<Sighting>> {
         let status = self.ask(shard)?;
         let map = status.assignment.context("there is no map")?.map;
         let arrivals = status.arrivals.iter().filter_map(|(&partition, arrival)| {
@@ -129,7 +135,7 @@ impl Watcher {
         Ok(seen)
     }
 
-    fn ask(&mut self, shard: u32) -> Result<ShardStatus> {
+    fn ask(&mut self, shard: ShardId) -> Result<ShardStatus> {
         let (mut client, pid) = match self.masters.remove(&shard) {
             Some(known) => known,
             None => self.connect(shard)?,
@@ -139,9 +145,9 @@ impl Watcher {
         Ok(status)
     }
 
-    fn connect(&self, shard: u32) -> Result<(Client, u32)> {
+    fn connect(&self, shard: ShardId) -> Result<(Client, u32)> {
         let mut address = self.seed;
-        if shard > 0 {
+        if shard > ShardId(0) {
             address.set_port(
                 self.map
                     .shards

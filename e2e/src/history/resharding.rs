@@ -9,6 +9,7 @@ use std::time::Instant;
 use anyhow::{Context, Result, ensure};
 use fastrand::Rng;
 use rustix::process::Signal;
+use tandem_proto::ShardId;
 
 use super::checker::{Checker, Verdict};
 use super::phases::{Phase, Sighting, Watcher};
@@ -115,7 +116,7 @@ impl<'a> Resharding<'a> {
     }
 
     /// Carries out the first planned kill that fits a move which this shard reports.
-    fn strike_at(&mut self, shard: u32) -> Result<()> {
+    fn strike_at(&mut self, shard: ShardId) -> Result<()> {
         // A shard without a master reports nothing.
         let seen = self.watcher.look_at(shard).unwrap_or_default();
         let mut found = seen.iter().find_map(|it| self.kill_for(*it));
@@ -159,7 +160,7 @@ impl<'a> Resharding<'a> {
     /// Prints the longest time that a client has waited, for the partitions that have moved and for the others.
     pub fn say_pauses(&mut self) -> Result<()> {
         wait_for("the map", BALANCE_TIMEOUT, || {
-            self.watcher.look_at(0).map(Some)
+            self.watcher.look_at(ShardId(0)).map(Some)
         })?;
         let [moved, others] = [true, false].map(|has_moved| {
             let all = self

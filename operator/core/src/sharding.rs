@@ -10,6 +10,7 @@ use tandem_api::instances::ArchivePeriod;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_plan::Address;
 use tandem_plan::sharding::{self, SeenShard, SeenShards, ShardInstances, Sharding};
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Assignment, Directory, Map, Shard};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -52,7 +53,9 @@ pub trait ShardRuntime: Send + Sync + 'static {
     type Error: std::error::Error + Send + Sync + 'static;
 
     /// Returns the shards whose resources exist, by number.
-    fn shards(&self) -> impl Future<Output = Result<BTreeMap<u32, ShardView>, Self::Error>> + Send;
+    fn shards(
+        &self,
+    ) -> impl Future<Output = Result<BTreeMap<ShardId, ShardView>, Self::Error>> + Send;
 
     /// Returns the stored map, possibly from a cache.
     fn map(&self) -> impl Future<Output = Result<Option<Map>, Self::Error>> + Send;
@@ -68,11 +71,11 @@ pub trait ShardRuntime: Send + Sync + 'static {
     fn keep(
         &self,
         wanted: &Sharding,
-        shards: &BTreeSet<u32>,
+        shards: &BTreeSet<ShardId>,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Removes the resource of a shard without partitions.
-    fn remove(&self, shard: u32) -> impl Future<Output = Result<(), Self::Error>> + Send;
+    fn remove(&self, shard: ShardId) -> impl Future<Output = Result<(), Self::Error>> + Send;
 
     /// Publishes the status.
     fn publish(&self, status: ShardedClusterStatus);
@@ -86,15 +89,15 @@ pub struct ShardController<R> {
     specification: watch::Receiver<Arc<Sharding>>,
     runtime: Arc<R>,
     conditions: Vec<Condition>,
-    lines: BTreeMap<u32, Line>,
+    lines: BTreeMap<ShardId, Line>,
     /// When each shard was first seen to be unwanted.
-    unwanted: BTreeMap<u32, Instant>,
+    unwanted: BTreeMap<ShardId, Instant>,
     /// The nodes that clients should see.
     directory: Arc<Directory>,
     /// The highest version of a directory that a shard has reported.
     version_seen: u64,
     /// The shards that had lost their data in the last round.
-    emptied: BTreeSet<u32>,
+    emptied: BTreeSet<ShardId>,
     /// When the certificate last lacked the name of an instance.
     unnamed: BTreeMap<String, Instant>,
 }
@@ -176,7 +179,7 @@ impl<R: ShardRuntime> ShardController<R> {
         // A shard that cannot be written must not keep others from being removed.
         let kept = self.runtime.keep(&wanted, &plan.shards).await;
         let is_unwanted =
-            |number: &u32| views.contains_key(number) && !plan.shards.contains(number);
+            |number: &ShardId| views.contains_key(number) && !plan.shards.contains(number);
         self.unwanted.retain(|number, _| is_unwanted(number));
         for number in views.keys().copied().filter(is_unwanted) {
             if self
@@ -193,10 +196,13 @@ impl<R: ShardRuntime> ShardController<R> {
     }
 
     /// Releases the logs of the other shards while the first one ends the archive, which takes at least a minute.
-    async fn end_archive(&mut self, views: &BTreeMap<u32, ShardView>) {
-        let mut conditions = views.get(&0).into_iter().flat_map(|it| &it.conditions);
+    async fn end_archive(&mut self, views: &BTreeMap<ShardId, ShardView>) {
+        let mut conditions = views
+            .get(&ShardId::FIRST)
+            .into_iter()
+            .flat_map(|it| &it.conditions);
         if conditions.any(|it| it.reason == ArchivePeriod::ENDING) {
-            for (_, (_, client)) in self.lines.range_mut(1..) {
+            for (_, (_, client)) in self.lines.range_mut(ShardId(1)..) {
                 // The next round tries again.
                 drop(client.end_archive().await);
             }
@@ -204,7 +210,7 @@ impl<R: ShardRuntime> ShardController<R> {
     }
 
     /// Lists the current instances of the shards.
-    fn update_directory(&mut self, map: &Map, views: &BTreeMap<u32, ShardView>) {
+    fn update_directory(&mut self, map: &Map, views: &BTreeMap<ShardId, ShardView>) {
         self.unnamed.retain(|_, at| at.elapsed() < RENEWAL);
         let are_names_checked = are_names_checked(views);
         for view in views.values().filter(|_| are_names_checked) {
@@ -218,7 +224,7 @@ impl<R: ShardRuntime> ShardController<R> {
                 .extend(lacking.map(|it| (it.host.clone(), Instant::now())));
         }
         let is_accepted = |host: &str| !self.unnamed.contains_key(host);
-        let roster = |(number, view): (&u32, &ShardView)| {
+        let roster = |(number, view): (&ShardId, &ShardView)| {
             let mut roster = view
                 .instances
                 .roster(self.directory.shards.get(number), is_accepted);
@@ -241,9 +247,9 @@ impl<R: ShardRuntime> ShardController<R> {
     /// Shards without a map get one only if they are [`newcomers`](sharding::newcomers).
     async fn exchange(
         &mut self,
-        views: &BTreeMap<u32, ShardView>,
+        views: &BTreeMap<ShardId, ShardView>,
         map: Option<&Map>,
-        newcomers: &BTreeSet<u32>,
+        newcomers: &BTreeSet<ShardId>,
     ) -> SeenShards {
         let (mut lines, mut calls) = (std::mem::take(&mut self.lines), JoinSet::new());
         // A stored map that was copied with the volumes has the addresses of the original.
@@ -309,7 +315,7 @@ fn is_in_certificate(view: &ShardView, host: &str) -> bool {
 }
 
 /// A certificate without the address of any shard is for clients that do not check names.
-fn are_names_checked(views: &BTreeMap<u32, ShardView>) -> bool {
+fn are_names_checked(views: &BTreeMap<ShardId, ShardView>) -> bool {
     views
         .values()
         .any(|view| is_in_certificate(view, &view.addresses.primary.host))

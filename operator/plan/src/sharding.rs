@@ -26,12 +26,13 @@ pub use validate::{ShardSpec, Sharding};
 use std::collections::BTreeMap;
 use tandem_api::instances::ArchivePeriod;
 use tandem_api::{Condition, ConditionStatus};
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Shard, ShardStatus};
 
 use crate::duplication::WRITER_UNREACHABLE;
 
 /// The shards whose resources exist, by number.
-pub type SeenShards = BTreeMap<u32, SeenShard>;
+pub type SeenShards = BTreeMap<ShardId, SeenShard>;
 
 /// Observations of one shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

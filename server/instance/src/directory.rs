@@ -7,7 +7,7 @@ use std::time::Duration;
 use tandem_config::deployment;
 use tandem_link::shards::{Layout, entrances};
 use tandem_proto::shards::{Announcement, Node, Roster};
-use tandem_proto::{Address, Contact, Contacts, InstanceId, Side};
+use tandem_proto::{Address, Contact, Contacts, InstanceId, ShardId, Side};
 use tokio::time::sleep;
 
 /// Least time that a former entrance has to answer a command that is under way.
@@ -48,14 +48,14 @@ impl Instance {
         known.hear(announcement, &directory, uptime_ms())
     }
 
-    fn announcement_of(&self, shard: u32) -> Option<Announcement> {
+    fn announcement_of(&self, shard: ShardId) -> Option<Announcement> {
         let directory = self.shards.directory()?;
         let known = self.shards.entrances.read();
         known.get(shard, &directory, uptime_ms()).cloned()
     }
 
     /// Returns the address at which other shards call a shard: the announced one, or else the one in the map.
-    pub fn entrance_of(&self, shard: u32) -> Option<Address> {
+    pub fn entrance_of(&self, shard: ShardId) -> Option<Address> {
         let layout = self.shards.layout()?;
         let listed = layout.shard(shard)?;
         let announced = self.announcement_of(shard).and_then(|it| it.route.address);
@@ -64,7 +64,7 @@ impl Instance {
 
     /// Resolves soon after a shard has left an address. A hung entrance would otherwise hold up its callers until their
     /// timeouts.
-    pub async fn entrance_left(&self, shard: u32, address: &Address) {
+    pub async fn entrance_left(&self, shard: ShardId, address: &Address) {
         loop {
             let has_left = self.entrance_of(shard).as_ref() != Some(address);
             sleep(FORMER_ENTRANCE_WAIT).await;
@@ -75,9 +75,9 @@ impl Instance {
     }
 
     /// Returns the known addresses of the instances of each shard.
-    pub fn node_addresses(&self) -> BTreeMap<u32, NodeAddresses> {
+    pub fn node_addresses(&self) -> BTreeMap<ShardId, NodeAddresses> {
         let directory = self.shards.directory().unwrap_or_default();
-        let mut all = BTreeMap::<u32, NodeAddresses>::new();
+        let mut all = BTreeMap::<ShardId, NodeAddresses>::new();
         for (shard, roster) in &directory.shards {
             let announcement = self.announcement_of(*shard);
             for node in &roster.nodes {
@@ -92,7 +92,7 @@ impl Instance {
 
     /// Returns the instances of a shard: those in the directory, with the announced master. For its own shard, a master
     /// knows of a switch before either.
-    pub fn roster(&self, layout: &Layout, shard: u32) -> Option<Roster> {
+    pub fn roster(&self, layout: &Layout, shard: ShardId) -> Option<Roster> {
         let directory = self.shards.directory();
         let mut roster = directory?.shards.get(&shard)?.clone();
         let announcement = self.announcement_of(shard);
@@ -125,7 +125,7 @@ impl Instance {
     }
 
     /// Returns the address of the master of a shard, if the directory has one for this side.
-    pub fn master_of(&self, layout: &Layout, shard: u32, side: Side) -> Option<Address> {
+    pub fn master_of(&self, layout: &Layout, shard: ShardId, side: Side) -> Option<Address> {
         let roster = self.roster(layout, shard)?;
         Some(roster.nodes.first()?.contacts.on(side)?.address(true))
     }

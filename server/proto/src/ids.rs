@@ -1,4 +1,4 @@
-//! The types that identify groups, their primaries and their instances.
+//! The types that identify groups, their primaries, their instances and shards.
 //!
 //! Each has the text and the JSON of the plain value that it wraps.
 
@@ -46,6 +46,39 @@ impl ServerId {
 }
 
 impl FromStr for ServerId {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
+    }
+}
+
+/// The number of a shard. A cluster that wants `n` shards numbers them from 0 to `n - 1`.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ShardId(pub u32);
+
+impl ShardId {
+    /// The shard that every cluster has, and that does the work that is needed only once.
+    pub const FIRST: Self = Self(0);
+
+    /// Iterates over the shards of a cluster that has `count` of them.
+    pub fn all(count: u32) -> impl Iterator<Item = Self> {
+        (0..count).map(Self)
+    }
+
+    /// Whether it is one of the first `count` shards.
+    pub const fn is_among(self, count: u32) -> bool {
+        self.0 < count
+    }
+
+    /// Returns its position in a list of all shards.
+    pub const fn index(self) -> usize {
+        self.0 as usize
+    }
+}
+
+impl FromStr for ShardId {
     type Err = ParseIntError;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -108,7 +141,7 @@ macro_rules! format_as_inner {
     )*};
 }
 
-format_as_inner!(Epoch, ServerId, InstanceId);
+format_as_inner!(Epoch, ServerId, ShardId, InstanceId);
 
 #[cfg(test)]
 mod tests {

@@ -14,7 +14,7 @@ use crc::{CRC_16_XMODEM, Crc, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts, is_host};
-use crate::ids::{Epoch, InstanceId};
+use crate::ids::{Epoch, InstanceId, ShardId};
 use crate::status::Route;
 use crate::status::transfer::TransferStatus;
 
@@ -74,7 +74,7 @@ pub struct Map {
     /// Rises with every change.
     pub epoch: u64,
     /// The shards by number.
-    pub shards: BTreeMap<u32, Shard>,
+    pub shards: BTreeMap<ShardId, Shard>,
     /// The partitions in the order of their slots.
     pub partitions: Vec<Partition>,
 }
@@ -108,13 +108,13 @@ impl Shard {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
     /// The shard that owns it.
-    pub shard: u32,
+    pub shard: ShardId,
     /// Number of its completed moves.
     #[serde(default)]
     pub moves: u32,
     /// The shard to which it is moving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub to: Option<u32>,
+    pub to: Option<ShardId>,
     /// Whether the owner is asked to keep it. The order stays until the owner [confirms](ShardStatus::kept) that.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_cancelled: bool,
@@ -129,7 +129,7 @@ fn is_default<T: Default + PartialEq>(value: &T) -> bool {
 
 impl Partition {
     /// Returns an entry without cancellations.
-    pub fn new(shard: u32, moves: u32, to: Option<u32>) -> Self {
+    pub fn new(shard: ShardId, moves: u32, to: Option<ShardId>) -> Self {
         Self {
             shard,
             moves,
@@ -149,7 +149,7 @@ impl Partition {
     }
 
     /// Whether a shard owns the partition or is receiving it.
-    pub fn involves(&self, shard: u32) -> bool {
+    pub fn involves(&self, shard: ShardId) -> bool {
         self.shard == shard || self.to == Some(shard)
     }
 }
@@ -161,14 +161,14 @@ impl Map {
     }
 
     /// Iterates over the numbers of the partitions that a shard owns.
-    pub fn owned_by(&self, shard: u32) -> impl DoubleEndedIterator<Item = u32> {
+    pub fn owned_by(&self, shard: ShardId) -> impl DoubleEndedIterator<Item = u32> {
         let owned = self.numbered().filter(move |(_, one)| one.shard == shard);
         owned.map(|(number, _)| number)
     }
 
     /// Whether every partition names listed shards and can move again, and every shard has valid addresses.
     pub fn is_valid(&self) -> bool {
-        let is_listed = |shard: u32| self.shards.contains_key(&shard);
+        let is_listed = |shard: ShardId| self.shards.contains_key(&shard);
         let is_placed = |one: &Partition| {
             one.moves < u32::MAX
                 && is_listed(one.shard)
@@ -186,7 +186,7 @@ impl Map {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Assignment {
     /// Number of that shard.
-    pub shard: u32,
+    pub shard: ShardId,
     /// The map.
     pub map: Map,
 }
@@ -200,7 +200,7 @@ pub struct Directory {
     /// Rises with every change.
     pub version: u64,
     /// The shards by number. Clients reach one that has no nodes at its addresses in the map.
-    pub shards: BTreeMap<u32, Roster>,
+    pub shards: BTreeMap<ShardId, Roster>,
 }
 
 /// The instances of one shard.
@@ -229,7 +229,7 @@ pub struct Announcement {
     /// Id of the cluster.
     pub cluster: String,
     /// Number of the shard.
-    pub shard: u32,
+    pub shard: ShardId,
     /// The epoch in which the instance is the primary.
     pub epoch: Epoch,
     /// The route of the `rw-port`, which names the instance. If it has no address, the recipient uses the sender's.
@@ -308,7 +308,7 @@ pub struct ShardStatus {
     /// Partitions whose move is cancelled, and that no instance of this shard has begun to give away or can begin to.
     pub kept: BTreeSet<u32>,
     /// Partitions that have begun to leave although the map orders no move, each with its new shard.
-    pub departures: BTreeMap<u32, u32>,
+    pub departures: BTreeMap<u32, ShardId>,
     /// The partitions that it serves.
     pub loads: BTreeMap<u32, Load>,
     /// This instance's `rw-port`, if it takes the writes of its shard.
@@ -316,7 +316,7 @@ pub struct ShardStatus {
     pub entrance_port: Option<u16>,
     /// In quorum mode, the addresses of the instances of each shard, at which tools look for an elected primary.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
-    pub nodes: BTreeMap<u32, Vec<Address>>,
+    pub nodes: BTreeMap<ShardId, Vec<Address>>,
 }
 
 /// The size and the use of a partition.

@@ -22,7 +22,7 @@ mod tests;
 
 use std::num::NonZeroU32;
 use tandem_merge::{Dot, History, Origin, RecordHeader, Stamp};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, ShardId};
 
 const PACKED_JSON_SERVER_ID: ServerId = ServerId(u32::MAX - 3);
 const MODULE_TYPES_SERVER_ID: ServerId = ServerId(u32::MAX - 2);
@@ -65,9 +65,9 @@ pub struct MoveMark {
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum MoveStep {
     /// A quorum is about to give the partition to the shard `to`.
-    Intent { to: u32 },
+    Intent { to: ShardId },
     /// The shard, which has this number of masters, has stopped serving the partition in favour of the shard `to`.
-    Leave { to: u32, masters: NonZeroU32 },
+    Leave { to: ShardId, masters: NonZeroU32 },
     /// The master with this server id has written its last record.
     Closed { server_id: ServerId },
 }
@@ -152,9 +152,9 @@ impl MoveMark {
             step,
         } = self;
         match step {
-            MoveStep::Intent { to } => move_origin(!cluster, number, join(1, to)),
+            MoveStep::Intent { to } => move_origin(!cluster, number, join(1, to.0)),
             MoveStep::Leave { to, masters } => {
-                move_origin(cluster, number, join(masters.get(), to))
+                move_origin(cluster, number, join(masters.get(), to.0))
             }
             MoveStep::Closed { server_id } => move_origin(cluster, number, join(0, server_id.0)),
         }
@@ -166,7 +166,7 @@ impl MoveMark {
         let (masters, subject) = split(origin.incarnation);
         let step = match NonZeroU32::new(masters) {
             Some(masters) => MoveStep::Leave {
-                to: subject,
+                to: ShardId(subject),
                 masters,
             },
             None => MoveStep::Closed {

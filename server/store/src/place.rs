@@ -1,5 +1,7 @@
 //! The state of a database that is a partition of a sharded cluster.
 
+use tandem_proto::ShardId;
+
 /// The state of a partition on one instance. `shards.rs` in `link` derives it from the map and the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
@@ -10,15 +12,15 @@ pub enum Place {
     /// It is served here, after this number of moves.
     Here { moves: u32 },
     /// The move with this number has begun, and the local master writes only its last mark.
-    Leaving { number: u32, to: u32 },
+    Leaving { number: u32, to: ShardId },
     /// It has left, and the new shard may still need the local copy.
-    Left { to: u32 },
+    Left { to: ShardId },
     /// It is being copied here, while another shard serves it.
-    Arriving { from: u32 },
+    Arriving { from: ShardId },
     /// The old shard has stopped serving it, and its last writes are on their way here.
-    Due { from: u32 },
+    Due { from: ShardId },
     /// Another shard has it. The store does not list it, and its data is garbage.
-    Absent { owner: u32 },
+    Absent { owner: ShardId },
 }
 
 impl Place {

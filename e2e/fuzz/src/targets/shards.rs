@@ -3,7 +3,7 @@
 
 use tandem_link::shards::place_of;
 use tandem_proto::shards::{Assignment, Map, Partition, Shard};
-use tandem_proto::{Address, ServerId};
+use tandem_proto::{Address, ServerId, ShardId};
 
 pub(super) fn check(input: &[u8]) -> bool {
     let Ok(assignment) = serde_json::from_slice::<Assignment>(input) else {
@@ -19,7 +19,7 @@ pub(super) fn check(input: &[u8]) -> bool {
         return false;
     }
     for (number, entry) in map.numbered() {
-        let serves = |shard: &&u32| place_of(entry, None, **shard, ServerId(1)).is_served();
+        let serves = |shard: &&ShardId| place_of(entry, None, **shard, ServerId(1)).is_served();
         assert!(map.shards.keys().filter(serves).eq([&entry.shard]));
         assert!(map.owned_by(entry.shard).any(|owned| owned == number));
         // A move and the origin of a partition's writes are numbered after the completed moves.
@@ -40,10 +40,16 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
     let map = Map {
         id: "shop".into(),
         epoch: 3,
-        shards: [(0, shard("a")), (1, shard("10.0.0.2"))].into(),
+        shards: [(ShardId(0), shard("a")), (ShardId(1), shard("10.0.0.2"))].into(),
         partitions: partitions
-            .map(|(shard, moves, to)| Partition::new(shard, moves, to))
+            .map(|(shard, moves, to)| Partition::new(ShardId(shard), moves, to.map(ShardId)))
             .into(),
     };
-    vec![serde_json::to_vec(&Assignment { shard: 1, map }).unwrap()]
+    vec![
+        serde_json::to_vec(&Assignment {
+            shard: ShardId(1),
+            map,
+        })
+        .unwrap(),
+    ]
 }

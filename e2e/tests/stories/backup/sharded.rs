@@ -11,11 +11,11 @@ use std::thread;
 use anyhow::{Context as _, Result, ensure};
 use tandem_e2e::client::{wait_for, watch_for};
 use tandem_e2e::story::{Instance, Server, Story};
-use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{
     ArrivalPhase, Assignment, Map, Partition, Shard, ShardStatus, partition_of, slot_of,
 };
+use tandem_proto::{Address, ShardId};
 use tandem_support::stop::Stop;
 
 use super::store_of;
@@ -47,13 +47,13 @@ impl Cluster {
             replicas: None,
         };
         let partition = |number| Partition {
-            shard: number % servers.len() as u32,
+            shard: ShardId(number % servers.len() as u32),
             ..Partition::default()
         };
         let map = Map {
             id: format!("cluster-{}", server_ids[0]),
             epoch: 0,
-            shards: (0..).zip(servers.iter().map(shard)).collect(),
+            shards: (0..).map(ShardId).zip(servers.iter().map(shard)).collect(),
             partitions: (0..partitions).map(partition).collect(),
         };
         Ok(Self { servers, map })
@@ -65,15 +65,15 @@ impl Cluster {
         Ok(cluster)
     }
 
-    fn at(&self, shard: u32) -> Instance {
-        self.servers[shard as usize].instance()
+    fn at(&self, shard: ShardId) -> Instance {
+        self.servers[shard.index()].instance()
     }
 
     fn owner(&self, partition: u32) -> Instance {
         self.at(self.map.partitions[partition as usize].shard)
     }
 
-    fn send_map(&self, shard: u32) -> Result<()> {
+    fn send_map(&self, shard: ShardId) -> Result<()> {
         let map = self.map.clone();
         let set = AdminCommand::Shards(ShardsCommand::Set(Assignment { shard, map }));
         let mut command = redis::Cmd::new();
@@ -88,7 +88,7 @@ impl Cluster {
     }
 
     /// Orders a move, and waits until the new shard has the partition. The map still names the old one.
-    fn give_partition(&mut self, partition: u32, to: u32) -> Result<()> {
+    fn give_partition(&mut self, partition: u32, to: ShardId) -> Result<()> {
         self.map.partitions[partition as usize].to = Some(to);
         self.publish()?;
         wait_for("the move", TIMEOUT, || {
@@ -105,12 +105,12 @@ impl Cluster {
         self.publish()
     }
 
-    fn relocate(&mut self, partition: u32, to: u32) -> Result<()> {
+    fn relocate(&mut self, partition: u32, to: ShardId) -> Result<()> {
         self.give_partition(partition, to)?;
         self.complete(partition)
     }
 
-    fn leftovers(&self, shard: u32) -> Result<usize> {
+    fn leftovers(&self, shard: ShardId) -> Result<usize> {
         let json: String = ask(self.at(shard), "TANDEM SHARDS STATUS")?;
         Ok(serde_json::from_str::<ShardStatus>(&json)?.leftovers.len())
     }
@@ -151,8 +151,8 @@ fn load_library(at: Instance, name: &str) -> Result<()> {
 
 /// Creates the user `app` on every shard.
 fn add_user(cluster: &Cluster) -> Result<()> {
-    ask::<()>(cluster.at(0), "ACL SETUSER app on >secret")?;
-    wait_for_user(cluster.at(1))
+    ask::<()>(cluster.at(ShardId(0)), "ACL SETUSER app on >secret")?;
+    wait_for_user(cluster.at(ShardId(1)))
 }
 
 fn wait_for_user(at: Instance) -> Result<()> {
@@ -189,27 +189,31 @@ fn while_counting<T>(
 fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
     let _story = Story::begin();
     let mut old = Cluster::start(&["1", "2"], PARTITIONS)?;
-    let (store, counter, given) = (store_of(&old.servers[0]), key_of(2), old.at(0));
+    let (store, counter, given) = (store_of(&old.servers[0]), key_of(2), old.at(ShardId(0)));
     old.fill()?;
-    load_library(old.at(0), "first")?;
-    load_library(old.at(1), "second")?;
+    load_library(old.at(ShardId(0)), "first")?;
+    load_library(old.at(ShardId(1)), "second")?;
     add_user(&old)?;
-    old.relocate(0, 1)?;
+    old.relocate(0, ShardId(1))?;
     let backup = format!("backup {store}");
-    let before = while_counting([old.at(0), old.at(1)], &counter, |count| {
-        // The tool cannot get past partition 0 until its shard is back. By then, its map is outdated.
-        old.servers[1].kill();
-        thread::scope(|scope| {
-            let running = scope.spawn(|| succeeds(given, &backup));
-            wait_for("the start of the backup", TIMEOUT, || {
-                Ok(std::fs::exists(&store)?.then_some(()))
-            })?;
-            let before = count.load(Ordering::Relaxed);
-            old.servers[1].start_again()?;
-            old.give_partition(2, 1)?;
-            running.join().expect("no panic").map(|_| before)
-        })
-    })?;
+    let before = while_counting(
+        [old.at(ShardId(0)), old.at(ShardId(1))],
+        &counter,
+        |count| {
+            // The tool cannot get past partition 0 until its shard is back. By then, its map is outdated.
+            old.servers[1].kill();
+            thread::scope(|scope| {
+                let running = scope.spawn(|| succeeds(given, &backup));
+                wait_for("the start of the backup", TIMEOUT, || {
+                    Ok(std::fs::exists(&store)?.then_some(()))
+                })?;
+                let before = count.load(Ordering::Relaxed);
+                old.servers[1].start_again()?;
+                old.give_partition(2, ShardId(1))?;
+                running.join().expect("no panic").map(|_| before)
+            })
+        },
+    )?;
     let check = |new: &Cluster, counts: std::ops::RangeInclusive<u64>| {
         let count: Option<u64> = new.owner(2).ask(&["GET", &counter])?;
         ensure!(counts.contains(&count.unwrap_or(0)), "{count:?} {counts:?}");
@@ -218,21 +222,21 @@ fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
         Ok(())
     };
     let mut new = Cluster::start(&["11", "12", "13"], PARTITIONS)?;
-    succeeds(new.at(2), &format!("restore {store}"))?;
-    check(&new, before..=old.at(1).ask(&["INCR", &counter])?)?;
+    succeeds(new.at(ShardId(2)), &format!("restore {store}"))?;
+    check(&new, before..=old.at(ShardId(1)).ask(&["INCR", &counter])?)?;
     for server in &new.servers {
         ask::<()>(server.instance(), "FCALL first 0")?;
         ask::<()>(server.instance(), "FCALL second 0")?;
         wait_for_user(server.instance())?;
     }
     fails(
-        new.at(0),
+        new.at(ShardId(0)),
         &format!("restore {store}"),
         "nothing was restored",
     )?;
     let restored = new.digests()?;
-    new.relocate(0, 2)?;
-    new.relocate(2, 0)?;
+    new.relocate(0, ShardId(2))?;
+    new.relocate(2, ShardId(0))?;
     ensure!(new.digests()? == restored);
     new.owner(0).ask::<()>(&["SET", &key_of(0), "later"])?;
 
@@ -247,14 +251,14 @@ fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
     for shard in last.map.shards.values_mut() {
         shard.primary.port = given.port;
     }
-    let first = last.at(0);
+    let first = last.at(ShardId(0));
     thread::scope(|scope| {
         let waiting = scope.spawn(|| succeeds(first, &own));
         last.publish()?;
         waiting.join().expect("no panic")
     })?;
     ensure!(last.owner(1).digest(1)? != old.owner(1).digest(1)?);
-    succeeds(last.at(1), &own)?;
+    succeeds(last.at(ShardId(1)), &own)?;
     ensure!(last.digests()? == old.digests()?);
     Ok(())
 }
@@ -267,16 +271,16 @@ fn the_server_of_a_salvage_keeps_and_reports_a_partition_that_has_moved() -> Res
     cluster.servers[0].restart()?;
     cluster.publish()?;
     cluster.fill()?;
-    cluster.relocate(0, 1)?;
+    cluster.relocate(0, ShardId(1))?;
     // An ordinary server removes two copies meanwhile, one after the other.
     for partition in [1, 3] {
-        cluster.relocate(partition, 0)?;
+        cluster.relocate(partition, ShardId(0))?;
         wait_for("the removal", TIMEOUT, || {
-            Ok((cluster.leftovers(1)? == 0).then_some(()))
+            Ok((cluster.leftovers(ShardId(1))? == 0).then_some(()))
         })?;
     }
     cluster.servers[0].restart()?;
-    ensure!(cluster.leftovers(0)? == 1);
+    ensure!(cluster.leftovers(ShardId(0))? == 1);
     Ok(())
 }
 
@@ -284,7 +288,7 @@ fn the_server_of_a_salvage_keeps_and_reports_a_partition_that_has_moved() -> Res
 fn a_partition_that_leaves_is_neither_read_nor_restored() -> Result<()> {
     let _story = Story::begin();
     let mut cluster = Cluster::start(&["1", "2"], PARTITIONS)?;
-    let (old, mut reader) = (cluster.at(0), cluster.at(0).connect()?);
+    let (old, mut reader) = (cluster.at(ShardId(0)), cluster.at(ShardId(0)).connect()?);
     old.ask::<()>(&["SET", &key_of(0), "v"])?;
     let mut read = || {
         redis::cmd("TANDEM")
@@ -292,7 +296,7 @@ fn a_partition_that_leaves_is_neither_read_nor_restored() -> Result<()> {
             .query::<Vec<u8>>(&mut reader)
     };
     ensure!(!read()?.is_empty());
-    cluster.give_partition(0, 1)?;
+    cluster.give_partition(0, ShardId(1))?;
     ensure!(read().is_err_and(|error| error.to_string().contains(NOT_SERVED)));
     for partition in ["0", "1"] {
         for words in [
@@ -305,9 +309,9 @@ fn a_partition_that_leaves_is_neither_read_nor_restored() -> Result<()> {
             old.refuses(&[&["TANDEM"], words].concat(), NOT_SERVED)?;
         }
     }
-    cluster.map.partitions[2].to = Some(1);
+    cluster.map.partitions[2].to = Some(ShardId(1));
     cluster.map.epoch += 1;
-    cluster.send_map(0)?;
+    cluster.send_map(ShardId(0))?;
     old.refuses(&["TANDEM", "RESTORE", "2", "2", "x"], "is moving")?;
     Ok(())
 }
@@ -318,9 +322,9 @@ fn tools_refuse_what_would_hide_keys() -> Result<()> {
     let mut cluster = Cluster::start(&["1", "2"], PARTITIONS)?;
     let plain = Server::start(&[])?;
     let (sharded, whole) = (store_of(&cluster.servers[0]), store_of(&plain));
-    let (shard, unsharded) = (cluster.at(0), plain.instance());
+    let (shard, unsharded) = (cluster.at(ShardId(0)), plain.instance());
     cluster.fill()?;
-    cluster.relocate(0, 1)?;
+    cluster.relocate(0, ShardId(1))?;
     ask::<()>(unsharded, "MSET k v other v")?;
     ask::<()>(unsharded, "MOVE other 1")?;
     let dump = plain.directory().join("dump.rdb").display().to_string();
@@ -332,10 +336,10 @@ fn tools_refuse_what_would_hide_keys() -> Result<()> {
     twin.publish()?;
     let id = listing.lines().last().and_then(|it| it.split(' ').next());
     let named = format!("restore {sharded} --backup {}", id.context("no id")?);
-    let (own, other) = (shard.address(), cluster.at(1).address());
+    let (own, other) = (shard.address(), cluster.at(ShardId(1)).address());
     for (at, command, expected) in [
         (unsharded, named.clone(), "the target has keys"),
-        (twin.at(0), named, "have moves of partitions"),
+        (twin.at(ShardId(0)), named, "have moves of partitions"),
         (
             shard,
             format!("restore {whole}"),
@@ -378,7 +382,7 @@ fn a_copy_reaches_every_shard_while_a_partition_moves() -> Result<()> {
     let _story = Story::begin();
     let mut cluster = Cluster::start(&["1", "2"], PARTITIONS)?;
     let (source, back) = (Server::start(&[])?, Server::start(&[])?);
-    let (from, given) = (source.instance(), cluster.at(0));
+    let (from, given) = (source.instance(), cluster.at(ShardId(0)));
     let mut pipeline = redis::pipe();
     for number in 0..600 {
         pipeline.set_ex(format!("key{number}"), number, 9999);
@@ -399,7 +403,7 @@ fn a_copy_reaches_every_shard_while_a_partition_moves() -> Result<()> {
             let is_empty = given.digest(0)?.bytes().all(|digit| digit == b'0');
             Ok((!is_empty || running.is_finished()).then_some(()))
         })?;
-        cluster.relocate(0, 1)?;
+        cluster.relocate(0, ShardId(1))?;
         running.join().expect("no panic")
     })?;
     ensure!(output.contains("all 603 keys are equal"), "{output}");
@@ -425,12 +429,18 @@ fn a_copy_reaches_every_shard_while_a_partition_moves() -> Result<()> {
 fn a_backup_is_restored_into_any_number_of_partitions() -> Result<()> {
     let _story = Story::begin();
     let old = Cluster::start(&["1", "2"], PARTITIONS)?;
-    let (store, first) = (store_of(&old.servers[0]), old.at(0));
+    let (store, first) = (store_of(&old.servers[0]), old.at(ShardId(0)));
     old.fill()?;
     let stream = keys_of(1).nth(999).context("no key")?;
-    ask::<()>(old.at(1), &format!("XADD {stream} * f v"))?;
-    ask::<()>(old.at(1), &format!("XGROUP CREATE {stream} group 0"))?;
-    ask::<()>(old.at(1), &format!("PEXPIREAT {stream} 99999999999000"))?;
+    ask::<()>(old.at(ShardId(1)), &format!("XADD {stream} * f v"))?;
+    ask::<()>(
+        old.at(ShardId(1)),
+        &format!("XGROUP CREATE {stream} group 0"),
+    )?;
+    ask::<()>(
+        old.at(ShardId(1)),
+        &format!("PEXPIREAT {stream} 99999999999000"),
+    )?;
     load_library(first, "library")?;
     add_user(&old)?;
     succeeds(first, &format!("backup {store}"))?;
@@ -466,14 +476,17 @@ fn a_backup_is_restored_into_any_number_of_partitions() -> Result<()> {
 
     let (whole, other) = (store_of(&plain), Cluster::start(&["11", "12"], 7)?);
     succeeds(plain.instance(), &format!("backup {whole}"))?;
-    succeeds(other.at(1), &format!("restore {whole}"))?;
-    is_equal(other.at(1))?;
+    succeeds(other.at(ShardId(1)), &format!("restore {whole}"))?;
+    is_equal(other.at(ShardId(1)))?;
 
     let last = Cluster::start(&["21", "22"], 3)?;
     for scope in [" --own-partitions", "", " --own-partitions"] {
-        succeeds(last.at(1), &format!("restore {store} --if-missing{scope}"))?;
+        succeeds(
+            last.at(ShardId(1)),
+            &format!("restore {store} --if-missing{scope}"),
+        )?;
     }
-    is_equal(last.at(1))
+    is_equal(last.at(ShardId(1)))
 }
 
 #[test]
@@ -484,24 +497,25 @@ fn an_exported_cluster_is_imported_into_other_shards() -> Result<()> {
         Cluster::start(&["11", "12"], 5)?,
     );
     old.fill()?;
-    load_library(old.at(0), "library")?;
+    load_library(old.at(ShardId(0)), "library")?;
     // The map still names the old shard, which has a copy.
-    old.give_partition(0, 1)?;
-    old.at(1).ask::<()>(&["SET", &key_of(0), "later"])?;
+    old.give_partition(0, ShardId(1))?;
+    old.at(ShardId(1))
+        .ask::<()>(&["SET", &key_of(0), "later"])?;
     let extra = Server::start(&[])?;
     let [one, two] =
         ["one.rdb", "two.rdb"].map(|name| extra.directory().join(name).display().to_string());
-    ensure!(succeeds(old.at(0), &format!("export {one}"))?.contains("exported 151 keys"));
+    ensure!(succeeds(old.at(ShardId(0)), &format!("export {one}"))?.contains("exported 151 keys"));
     ask::<()>(extra.instance(), "SET extra 1")?;
     succeeds(extra.instance(), &format!("export {two}"))?;
     let text = succeeds(
-        new.at(0),
-        &format!("import {one} {two} --port {}", new.at(1).port),
+        new.at(ShardId(0)),
+        &format!("import {one} {two} --port {}", new.at(ShardId(1)).port),
     )?;
     ensure!(text.contains("imported 152 keys"), "{text}");
     let (_, text) = tool(
-        new.at(0),
-        &format!("compare {} --timeout 0", old.at(0).address()),
+        new.at(ShardId(0)),
+        &format!("compare {} --timeout 0", old.at(ShardId(0)).address()),
     )?;
     ensure!(
         text.starts_with("only here: extra\n") && text.contains("1 keys differ"),

@@ -12,7 +12,7 @@ use tandem_plan::Kind;
 use tandem_plan::sharding::{ShardSpec, Sharding};
 use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
 use tandem_proto::shards::{Map, Shard};
-use tandem_proto::{Address, Side};
+use tandem_proto::{Address, ShardId, Side};
 
 use super::children::{Child, child};
 use super::meta::meta;
@@ -64,7 +64,7 @@ impl Cluster {
     }
 
     /// Returns the addresses of the Services of a shard.
-    pub fn addresses(&self, number: u32) -> Shard {
+    pub fn addresses(&self, number: ShardId) -> Shard {
         let (name, namespace) = (self.wanted.shard_name(number), &self.shared.key.namespace);
         let address = |suffix| Address {
             host: format!("{name}-{suffix}.{namespace}.svc"),
@@ -87,7 +87,7 @@ impl Cluster {
     }
 
     /// Builds the resource of a shard.
-    pub fn shard(&self, number: u32, restore: Option<&RestoreFrom>) -> Value {
+    pub fn shard(&self, number: ShardId, restore: Option<&RestoreFrom>) -> Value {
         let valid = &self.shared.valid;
         let mut spec = match &self.wanted.template {
             ShardSpec::Single(spec) => json!(spec),
@@ -99,8 +99,8 @@ impl Cluster {
         let mut backup = valid
             .backup
             .clone()
-            .filter(|_| number == 0 || restore.is_some());
-        if let Some(backup) = backup.as_mut().filter(|_| number > 0) {
+            .filter(|_| number == ShardId::FIRST || restore.is_some());
+        if let Some(backup) = backup.as_mut().filter(|_| number != ShardId::FIRST) {
             (backup.schedule, backup.verify, backup.archive) = (None, None, false);
         }
         spec["auth"] = json!(auth);

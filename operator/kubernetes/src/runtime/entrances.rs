@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tandem_api::labels;
 use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
-use tandem_proto::Side;
+use tandem_proto::{ShardId, Side};
 
 use super::secret;
 use crate::cache::store::Key;
@@ -266,7 +266,7 @@ impl Entrances {
         let desired = &cluster.shared;
         let namespace = &desired.key.namespace;
         let name = connection_of(resource);
-        let of_shard = connection_of(&cluster.wanted.shard_name(0));
+        let of_shard = connection_of(&cluster.wanted.shard_name(ShardId::FIRST));
         let secrets =
             [&name, &of_shard].map(|it| self.world.secret_version(&Key::new(namespace, it)));
         let versions = (secrets, cluster.wanted.generation);
@@ -318,7 +318,7 @@ impl Entrances {
 
 /// Builds a connection Secret from that of the first shard.
 fn connection(cluster: &Cluster, name: &str, service: &str, model: Secret) -> Secret {
-    let of_shard = cluster.addresses(0).primary.host;
+    let of_shard = cluster.addresses(ShardId::FIRST).primary.host;
     let host = format!("{service}.{}.svc", cluster.shared.key.namespace);
     let mut data = model.data.unwrap_or_default();
     data.retain(|key, _| !key.starts_with("sentinel."));

@@ -19,7 +19,7 @@ use tandem_config::deployment::{KEPT_SETTINGS_VARIABLE, REDIRECT_VARIABLE};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::instance_client::{Access, InstanceClient};
 use tandem_proto::shards::Successor;
-use tandem_proto::{Address, Side};
+use tandem_proto::{Address, ShardId, Side};
 
 use super::entrances::{Entrances, connection_of};
 use super::secret;
@@ -288,7 +288,7 @@ impl Round<'_> {
     }
 
     fn job(&self, variables: Vec<(&str, String)>) -> Option<Job> {
-        let first = self.cluster.wanted.shard_name(0);
+        let first = self.cluster.wanted.shard_name(ShardId::FIRST);
         let mut job = growth(&self.cluster.shared, &first, self.source)?;
         let pod = job.spec.as_mut()?.template.spec.as_mut()?;
         let all = pod.containers.first_mut()?.env.as_mut()?;

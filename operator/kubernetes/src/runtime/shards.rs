@@ -23,6 +23,7 @@ use tandem_operator_core::sharding::{ShardRuntime, ShardView};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::Address;
 use tandem_plan::sharding::{self, Sharding};
+use tandem_proto::ShardId;
 use tandem_proto::shards::Map;
 use tokio::sync::watch;
 
@@ -85,12 +86,12 @@ pub(crate) struct KubernetesShards {
     entrances: Entrances,
     growth_due: Mutex<Instant>,
     credentials: tokio::sync::Mutex<Credentials>,
-    applied: Mutex<BTreeMap<u32, Applied>>,
+    applied: Mutex<BTreeMap<ShardId, Applied>>,
     /// A shard in which the template was not in effect at the latest observation.
     behind: Mutex<Option<String>>,
 }
 
-fn applied(cluster: &Cluster, number: u32, live: &ShardObject) -> Applied {
+fn applied(cluster: &Cluster, number: ShardId, live: &ShardObject) -> Applied {
     let object = cluster.shard(number, live.spec.restore_from.as_ref());
     (live.uid(), live.metadata.generation, hash(&object))
 }
@@ -159,11 +160,13 @@ impl KubernetesShards {
     }
 
     /// Returns the resources that the cluster owns, by number.
-    async fn own(&self, cluster: &Cluster) -> BTreeMap<u32, Arc<ShardObject>> {
+    async fn own(&self, cluster: &Cluster) -> BTreeMap<ShardId, Arc<ShardObject>> {
         let kind = cluster.shard_kind();
         let all = self.shards.of(&cluster.shared.key, kind).await.into_iter();
         all.filter(|(_, it)| ownership::check(kind, &it.metadata, &cluster.shared).is_ok())
-            .filter_map(|(name, it)| Some((shard_number(&cluster.wanted.name, &name)?, it)))
+            .filter_map(|(name, it)| {
+                Some((ShardId(shard_number(&cluster.wanted.name, &name)?), it))
+            })
             .collect()
     }
 
@@ -233,7 +236,7 @@ impl KubernetesShards {
     /// Returns the password that the first shard has. Its Secret may have been deleted while no operator was running.
     async fn published_password(&self, cluster: &Cluster) -> Result<Option<String>, Error> {
         let Key { namespace, name } = &cluster.shared.key;
-        let of_shard = format!("{}-connection", cluster.wanted.shard_name(0));
+        let of_shard = format!("{}-connection", cluster.wanted.shard_name(ShardId::FIRST));
         let found = secret::read(&self.world, namespace, &of_shard).await?;
         let own = found.filter(|it| it.labels().get(labels::CLUSTER) == Some(name));
         Ok(own.and_then(|it| secret::text(&it, "password")))
@@ -289,7 +292,7 @@ impl KubernetesShards {
     async fn keep_shard(
         &self,
         cluster: &Cluster,
-        number: u32,
+        number: ShardId,
         cached: Option<Arc<ShardObject>>,
         inheritance: Option<&Inheritance>,
     ) -> Result<(), Error> {
@@ -331,19 +334,23 @@ impl KubernetesShards {
     }
 
     /// Whether neither a shard nor the template has changed since the last write.
-    fn is_applied(&self, cluster: &Cluster, number: u32, live: &ShardObject) -> bool {
+    fn is_applied(&self, cluster: &Cluster, number: ShardId, live: &ShardObject) -> bool {
         self.applied.lock().get(&number) == Some(&applied(cluster, number, live))
     }
 
     /// Returns the first shard in which the template is not in effect, unless the cluster is paused.
-    fn behind(&self, cluster: &Cluster, own: &BTreeMap<u32, Arc<ShardObject>>) -> Option<String> {
-        let is_current = |number: &u32| {
+    fn behind(
+        &self,
+        cluster: &Cluster,
+        own: &BTreeMap<ShardId, Arc<ShardObject>>,
+    ) -> Option<String> {
+        let is_current = |number: &ShardId| {
             let live = own.get(number);
             live.is_some_and(|it| {
                 self.is_applied(cluster, *number, it) && reconciling::is_in_effect_in(it)
             })
         };
-        let number = (0..cluster.wanted.shards).find(|it| !is_current(it))?;
+        let number = ShardId::all(cluster.wanted.shards).find(|it| !is_current(it))?;
         (!cluster.shared.valid.pause).then(|| cluster.wanted.shard_name(number))
     }
 
@@ -359,7 +366,7 @@ impl KubernetesShards {
     async fn inheritance(
         &self,
         cluster: &Cluster,
-        own: &BTreeMap<u32, Arc<ShardObject>>,
+        own: &BTreeMap<ShardId, Arc<ShardObject>>,
     ) -> Result<Option<Inheritance>, Error> {
         match &cluster.wanted.grow_from {
             Some(name) if own.is_empty() => {
@@ -420,7 +427,7 @@ impl KubernetesShards {
 }
 
 /// Returns an external address that leads to the master of the first shard, once all instances have one.
-fn external_address(shards: &BTreeMap<u32, Arc<ShardObject>>) -> Option<Address> {
+fn external_address(shards: &BTreeMap<ShardId, Arc<ShardObject>>) -> Option<Address> {
     let mut all = Vec::new();
     for shard in shards.values() {
         let members = shard.status.as_ref()?.instances().members;
@@ -444,7 +451,7 @@ fn parameters() -> PatchParams {
 impl ShardRuntime for KubernetesShards {
     type Error = Error;
 
-    async fn shards(&self) -> Result<BTreeMap<u32, ShardView>, Error> {
+    async fn shards(&self) -> Result<BTreeMap<ShardId, ShardView>, Error> {
         let cluster = self.cluster();
         // The pods show whether the shards offer TLS yet.
         self.world.listed(&cluster.shared.key.namespace).await;
@@ -455,7 +462,7 @@ impl ShardRuntime for KubernetesShards {
         }) {
             access.identity = None;
         }
-        let view = |(number, shard): (u32, Arc<ShardObject>)| {
+        let view = |(number, shard): (ShardId, Arc<ShardObject>)| {
             // A shard that was paused by hand would not fail over during a move.
             let is_managed = !shard.spec.pause || cluster.shared.valid.pause;
             let is_staying = is_managed && shard.metadata.deletion_timestamp.is_none();
@@ -494,13 +501,13 @@ impl ShardRuntime for KubernetesShards {
         self.note("store", Box::pin(self.swap(expected, map)).await)
     }
 
-    async fn keep(&self, _wanted: &Sharding, shards: &BTreeSet<u32>) -> Result<(), Error> {
+    async fn keep(&self, _wanted: &Sharding, shards: &BTreeSet<ShardId>) -> Result<(), Error> {
         let cluster = self.cluster();
         let own = self.own(&cluster).await;
         let inheritance = Box::pin(self.inheritance(&cluster, &own)).await;
         let inheritance = self.note("inherit", inheritance)?;
         let inheritance = inheritance.as_ref();
-        let keep = |number: &u32| {
+        let keep = |number: &ShardId| {
             self.keep_shard(&cluster, *number, own.get(number).cloned(), inheritance)
         };
         let kept = join_all(shards.iter().map(keep)).await;
@@ -520,7 +527,7 @@ impl ShardRuntime for KubernetesShards {
         outcome.and(self.note("grow", grown))
     }
 
-    async fn remove(&self, shard: u32) -> Result<(), Error> {
+    async fn remove(&self, shard: ShardId) -> Result<(), Error> {
         let cluster = self.cluster();
         let Some(live) = self.own(&cluster).await.remove(&shard) else {
             return Ok(());

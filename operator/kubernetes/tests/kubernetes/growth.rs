@@ -12,7 +12,7 @@ use tandem_kubernetes::objects::shards::Cluster;
 use tandem_kubernetes::runtime::entrances::Entrances;
 use tandem_kubernetes::watch::world::World;
 use tandem_plan::sharding::Sharding;
-use tandem_proto::Side;
+use tandem_proto::{ShardId, Side};
 
 use crate::server::Server;
 
@@ -45,7 +45,8 @@ fn shards_inherit_what_the_template_does_not_state() {
         "config": config, "auth": {"usersSecretName": "users"}, "networkPolicy": {"clients": []},
     }));
     let inheritance = Inheritance::of("old", &old.spec);
-    let mut shard = cluster(&json!({"config": {"busy-reply-threshold": "2"}})).shard(0, None);
+    let mut shard =
+        cluster(&json!({"config": {"busy-reply-threshold": "2"}})).shard(ShardId(0), None);
     inheritance.apply(&mut shard);
     let expected = json!({
         "appendfsync": "always", "busy-reply-threshold": "2", "databases": "64", "cluster-enabled": "yes",

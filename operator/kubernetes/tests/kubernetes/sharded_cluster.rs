@@ -6,6 +6,7 @@ use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::objects::children::children;
 use tandem_kubernetes::objects::shards::Cluster;
 use tandem_plan::sharding::Sharding;
+use tandem_proto::ShardId;
 use tandem_proto::shards::Map;
 
 use crate::cel::{validate_cel, validate_cel_update};
@@ -38,7 +39,10 @@ fn all_shards_use_one_secret_unless_there_is_no_password() {
             json!({"enabled": false}),
         ),
     ] {
-        assert_eq!(cluster(&template).shard(1, None)["spec"]["auth"], expected);
+        assert_eq!(
+            cluster(&template).shard(ShardId(1), None)["spec"]["auth"],
+            expected
+        );
     }
 }
 
@@ -56,17 +60,20 @@ fn the_first_shard_takes_the_backups_and_the_original_ones_restore() {
             spec["restoreFrom"]["url"]
         ])
     };
-    assert_eq!(facts(0, None), json!(["@daily", "store", "s3://old"]));
-    assert_eq!(facts(1, None), json!([null, "store", "s3://old"]));
-    assert_eq!(facts(1, Some(&map)), json!([null, null, null]));
-    assert_eq!(facts(3, Some(&map)), json!([null, null, null]));
+    assert_eq!(
+        facts(ShardId(0), None),
+        json!(["@daily", "store", "s3://old"])
+    );
+    assert_eq!(facts(ShardId(1), None), json!([null, "store", "s3://old"]));
+    assert_eq!(facts(ShardId(1), Some(&map)), json!([null, null, null]));
+    assert_eq!(facts(ShardId(3), Some(&map)), json!([null, null, null]));
 }
 
 #[test]
 fn egress_rules_let_instances_and_backups_reach_the_other_shards() {
     let template = json!({"networkPolicy": {"egress": {}}, "backup": {"url": "s3://new"}});
     let mut shard: SingleMaster =
-        serde_json::from_value(cluster(&template).shard(0, None)).unwrap();
+        serde_json::from_value(cluster(&template).shard(ShardId(0), None)).unwrap();
     shard.metadata.uid = Some("v".into());
     let mut policies = children(&Desired::read(&shard, "image").unwrap());
     policies.retain(|it| it.kind == "NetworkPolicy");

@@ -25,6 +25,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use tandem_api::{GroupName, InstanceName};
+use tandem_proto::ShardId;
 
 /// Paths below one directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -116,7 +117,7 @@ impl Layout {
     }
 
     /// Returns the shards that have a directory, by number.
-    pub fn shards(&self) -> BTreeMap<u32, Self> {
+    pub fn shards(&self) -> BTreeMap<ShardId, Self> {
         let entries = std::fs::read_dir(self.root.join("shards"))
             .into_iter()
             .flatten();

@@ -10,6 +10,7 @@ use tandem_operator_core::view::{self, Announcer};
 use tandem_plan::Kind;
 use tandem_plan::fleet::Fleet;
 use tandem_plan::sharding::Sharding;
+use tandem_proto::ShardId;
 use tokio::sync::watch;
 
 use super::runtime::{Setting, Shards};
@@ -120,7 +121,7 @@ fn check<K: Kind>(
             format!("`tandem local` has ports for {shards_max} shards{case}; lower spec.shards");
         return Err(manifest.invalid(problem));
     }
-    let last: K = template::shard(&wanted, wanted.shards - 1)?;
+    let last: K = template::shard(&wanted, ShardId(wanted.shards - 1))?;
     let fleet = validate(&last, 1)?;
     Ok((wanted, fleet))
 }

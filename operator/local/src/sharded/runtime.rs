@@ -20,6 +20,7 @@ use tandem_plan::duplication::Declared;
 use tandem_plan::fleet::Fleet;
 use tandem_plan::sharding::{self, ShardInstances, ShardSpec, Sharding};
 use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
+use tandem_proto::ShardId;
 use tandem_proto::shards::{self, Map};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -48,7 +49,7 @@ pub(super) struct Setting {
 /// Runs the shards of one cluster, which are of the kind `K`.
 pub(super) struct Shards<K: Kind> {
     setting: Setting,
-    running: Mutex<BTreeMap<u32, Arc<Shard>>>,
+    running: Mutex<BTreeMap<ShardId, Arc<Shard>>>,
     panel: Arc<ClusterPanel>,
     status: watch::Sender<ShardedClusterStatus>,
     /// The failure of `keep` that was announced last.
@@ -70,7 +71,7 @@ impl<K: Kind> Shards<K> {
         std::fs::create_dir_all(&secrets).map_err(Error::write(&secrets))?;
         delete(&setting.layout.removed())?;
         let found = setting.layout.shards().into_keys();
-        let numbers: BTreeSet<u32> = found.chain(0..wanted.shards).collect();
+        let numbers: BTreeSet<ShardId> = found.chain(ShardId::all(wanted.shards)).collect();
         let shards = Self {
             panel: setting.board.add_cluster(&wanted.name),
             setting,
@@ -101,7 +102,7 @@ impl<K: Kind> Shards<K> {
         for shard in running.values() {
             shard.resource.runtime.note_duplications(&declared);
         }
-        if let Some(first) = running.get(&0) {
+        if let Some(first) = running.get(&ShardId::FIRST) {
             first.resource.runtime.declare(declared);
         }
     }
@@ -113,7 +114,7 @@ impl<K: Kind> Shards<K> {
     }
 
     /// Starts all of these shards, or none.
-    async fn add(&self, wanted: &Sharding, numbers: BTreeSet<u32>) -> Result<(), Error> {
+    async fn add(&self, wanted: &Sharding, numbers: BTreeSet<ShardId>) -> Result<(), Error> {
         let mut opened = Vec::new();
         for number in numbers {
             opened.push((number, self.open_shard(wanted, number).await?));
@@ -135,7 +136,7 @@ impl<K: Kind> Shards<K> {
     async fn open_shard(
         &self,
         wanted: &Sharding,
-        number: u32,
+        number: ShardId,
     ) -> Result<(Resource, impl Future<Output = ()> + Send + use<K>), Error> {
         let (setting, name) = (&self.setting, wanted.shard_name(number));
         let layout = Layout::new(setting.layout.shard(&name));
@@ -156,7 +157,7 @@ impl<K: Kind> Shards<K> {
         let (fleet, stored) = (valid.clone(), to_json(&object)?);
         let (runtime, opened) = ProcessRuntime::open(root, fleet, stored, &options).await?;
         runtime.note_duplications(&setting.declared);
-        if number == 0 {
+        if number == ShardId::FIRST {
             // A first plan without the objects would discard their status, which remembers the writer.
             runtime.declare(setting.declared.clone());
         }
@@ -172,7 +173,7 @@ impl<K: Kind> Shards<K> {
         )
     }
 
-    async fn apply(&self, wanted: &Sharding, numbers: &BTreeSet<u32>) -> Result<(), Error> {
+    async fn apply(&self, wanted: &Sharding, numbers: &BTreeSet<ShardId>) -> Result<(), Error> {
         let running = self.running.lock().clone();
         for (number, shard) in &running {
             if *shard.template.lock() != wanted.template {
@@ -248,7 +249,7 @@ impl Shard {
 impl<K: Kind> ShardRuntime for Shards<K> {
     type Error = Error;
 
-    async fn shards(&self) -> Result<BTreeMap<u32, ShardView>, Error> {
+    async fn shards(&self) -> Result<BTreeMap<ShardId, ShardView>, Error> {
         let running = self.running.lock();
         Ok(running.iter().map(|(at, it)| (*at, it.view())).collect())
     }
@@ -270,7 +271,7 @@ impl<K: Kind> ShardRuntime for Shards<K> {
         Ok(Claimed::Yes)
     }
 
-    async fn keep(&self, wanted: &Sharding, shards: &BTreeSet<u32>) -> Result<(), Error> {
+    async fn keep(&self, wanted: &Sharding, shards: &BTreeSet<ShardId>) -> Result<(), Error> {
         let outcome = self.apply(wanted, shards).await;
         let failure = outcome.as_ref().err().map(|error| chain(error));
         let before = std::mem::replace(&mut *self.failure.lock(), failure.clone());
@@ -280,7 +281,7 @@ impl<K: Kind> ShardRuntime for Shards<K> {
         outcome
     }
 
-    async fn remove(&self, number: u32) -> Result<(), Error> {
+    async fn remove(&self, number: ShardId) -> Result<(), Error> {
         let Some(shard) = self.running.lock().get(&number).cloned() else {
             return Ok(());
         };

@@ -6,6 +6,7 @@ use tandem_api::{DoubleMaster, Object as _, ShardedCluster, SingleMaster};
 use tandem_config::LINK_PORT_OFFSET;
 use tandem_plan::Kind;
 use tandem_plan::sharding::{ShardSpec, Sharding};
+use tandem_proto::ShardId;
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 
 use crate::error::Error;
@@ -20,8 +21,8 @@ pub(super) const DUPLICATED_SHARDS_MAX: u32 =
     (DUPLICATION_PORT_OFFSET - LINK_PORT_OFFSET) as u32 / PORT_STRIDE;
 
 /// Returns the base port of a shard. One that is out of range saturates, and is refused with the shard's ports.
-pub(super) fn base_port(base: u16, shard: u32) -> u16 {
-    base.saturating_add(u16::try_from(shard.saturating_mul(PORT_STRIDE)).unwrap_or(u16::MAX))
+pub(super) fn base_port(base: u16, shard: ShardId) -> u16 {
+    base.saturating_add(u16::try_from(shard.0.saturating_mul(PORT_STRIDE)).unwrap_or(u16::MAX))
 }
 
 /// Returns the kind of the shards.
@@ -33,7 +34,7 @@ pub(super) fn kind(cluster: &ShardedCluster) -> &'static str {
 }
 
 /// Returns the resource of a shard, without a uid. `K` must be the [`kind`] of the shards.
-pub(super) fn shard<K: Kind>(wanted: &Sharding, number: u32) -> Result<K, Error> {
+pub(super) fn shard<K: Kind>(wanted: &Sharding, number: ShardId) -> Result<K, Error> {
     let (mut spec, auth) = match &wanted.template {
         ShardSpec::Single(spec) => (json!(spec), &spec.auth),
         ShardSpec::Double(spec) => (json!(spec), &spec.auth),

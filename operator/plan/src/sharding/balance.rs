@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tandem_api::sharded_cluster::Balance;
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Load, Map};
 
 use super::{SeenShards, Sharding};
@@ -14,14 +15,14 @@ const COMMANDS_MIN: u64 = 20;
 const TOLERANCE: (u64, u64) = (1, 5);
 
 /// A partition and its new shard.
-pub(super) type Order = (u32, u32);
+pub(super) type Order = (u32, ShardId);
 
 /// The partitions as they will be divided once the ordered moves are complete.
 pub(super) struct Scales<'s> {
     wanted: &'s Sharding,
     /// The shard and the weight of each partition.
-    partitions: Vec<(u32, u64)>,
-    shards: Vec<u32>,
+    partitions: Vec<(ShardId, u64)>,
+    shards: Vec<ShardId>,
     /// Whether all weights are measured. The others are taken to be average.
     pub(super) is_measured: bool,
 }
@@ -62,7 +63,7 @@ impl<'s> Scales<'s> {
         matches!(self.wanted.balance, Balance::Partitions | Balance::Off)
     }
 
-    fn weight(&self, shard: u32) -> u64 {
+    fn weight(&self, shard: ShardId) -> u64 {
         self.partitions
             .iter()
             .filter(|it| it.0 == shard)
@@ -71,29 +72,29 @@ impl<'s> Scales<'s> {
     }
 
     /// Returns how many partitions a shard has above its quota, if they are balanced by number.
-    fn surplus(&self, shard: u32) -> i64 {
+    fn surplus(&self, shard: ShardId) -> i64 {
         self.weight(shard) as i64 - i64::from(self.wanted.quota(shard))
     }
 
     /// Whether an ordered move is no longer wanted. By measurements, it has to make the balance clearly worse.
-    pub(super) fn regrets(&self, from: u32, (partition, to): Order) -> bool {
+    pub(super) fn regrets(&self, from: ShardId, (partition, to): Order) -> bool {
         if self.is_by_number() {
             return self.wanted.balance == Balance::Off
                 || (self.surplus(to) > 0 && self.surplus(from) < 0);
         }
         let own = self.partitions[partition as usize].1;
         let worsens = self.is_measured && self.weight(to) > self.weight(from) + own * 3 / 2;
-        to >= self.wanted.shards || (from < self.wanted.shards && worsens)
+        !self.wanted.keeps(to) || (self.wanted.keeps(from) && worsens)
     }
 
     /// Returns the most useful move among the shards that may give or take, and counts it. `is_possible` can rule it out.
     pub(super) fn next(
         &mut self,
-        (may_give, may_take): (impl Fn(u32) -> bool, impl Fn(u32) -> bool),
-        is_possible: impl Fn(u32, Order) -> bool,
+        (may_give, may_take): (impl Fn(ShardId) -> bool, impl Fn(ShardId) -> bool),
+        is_possible: impl Fn(ShardId, Order) -> bool,
     ) -> Option<Order> {
-        let is_leaving = |shard: u32| shard >= self.wanted.shards;
-        let burden = |shard: u32| {
+        let is_leaving = |shard: ShardId| !self.wanted.keeps(shard);
+        let burden = |shard: ShardId| {
             if self.is_by_number() {
                 (false, self.surplus(shard), shard)
             } else {
@@ -145,8 +146,8 @@ impl<'s> Scales<'s> {
             .shards
             .iter()
             .copied()
-            .filter(|it| *it >= self.wanted.shards)
-            .chain(0..self.wanted.shards)
+            .filter(|it| !self.wanted.keeps(*it))
+            .chain(ShardId::all(self.wanted.shards))
             .collect();
         self.is_measured = true;
         std::iter::from_fn(|| self.next((|_| true, |_| true), |_, _| true)).count() as u32

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use tandem_api::sharded_cluster::Balance;
+use tandem_proto::ShardId;
 use tandem_proto::shards::{ArrivalPhase, Map, Partition, ShardStatus};
 
 use super::balance::Scales;
@@ -14,7 +15,7 @@ pub struct MapPlan {
     /// The map that has to be stored before any shard gets it; `None` until there can be one.
     pub map: Option<Map>,
     /// The shards that must exist. Others may be removed if there is a map.
-    pub shards: BTreeSet<u32>,
+    pub shards: BTreeSet<ShardId>,
     /// Why the map cannot be used or changed, with the remedy.
     pub conflict: Option<String>,
 }
@@ -23,11 +24,11 @@ pub struct MapPlan {
 pub fn plan(wanted: &Sharding, stored: Option<&Map>, seen: &SeenShards) -> MapPlan {
     let current = newest(stored, seen);
     let listed = current.iter().flat_map(|it| it.shards.keys().copied());
-    let needed: BTreeSet<u32> = listed.chain(0..wanted.shards).collect();
+    let needed: BTreeSet<ShardId> = listed.chain(ShardId::all(wanted.shards)).collect();
     let conflict = current
         .as_ref()
         .and_then(|map| conflict(wanted, map, seen, &needed));
-    let mut shards: BTreeSet<u32> = needed.iter().chain(seen.keys()).copied().collect();
+    let mut shards: BTreeSet<ShardId> = needed.iter().chain(seen.keys()).copied().collect();
     let has_answered = |number| seen.get(number).is_some_and(|it| it.status.is_some());
     let map = match current {
         _ if conflict.is_some() => stored.cloned(),
@@ -80,7 +81,7 @@ fn conflict(
     wanted: &Sharding,
     map: &Map,
     seen: &SeenShards,
-    needed: &BTreeSet<u32>,
+    needed: &BTreeSet<ShardId>,
 ) -> Option<String> {
     let count = map.partitions.len();
     if count != wanted.partitions as usize {
@@ -88,7 +89,7 @@ fn conflict(
             "the data has {count} partitions; create the resource again with that number in spec.partitions"
         ));
     }
-    let is_foreign = |number: &&u32| {
+    let is_foreign = |number: &&ShardId| {
         let status = seen.get(number).and_then(|it| it.status.as_ref());
         let held = status.and_then(|it| it.assignment.as_ref());
         held.is_some_and(|it| it.map.id != map.id || it.shard != **number)
@@ -100,7 +101,7 @@ fn conflict(
 }
 
 /// Whether a shard has this very map, and has reported its leftovers under it.
-fn has_confirmed(map: &Map, seen: &SeenShards, shard: u32) -> bool {
+fn has_confirmed(map: &Map, seen: &SeenShards, shard: ShardId) -> bool {
     seen.get(&shard).and_then(SeenShard::epoch) == Some(map.epoch)
 }
 
@@ -109,7 +110,7 @@ fn have_all_confirmed(wanted: &Sharding, map: &Map, seen: &SeenShards) -> bool {
         .keys()
         .all(|number| match seen.get(number).and_then(SeenShard::epoch) {
             // A new shard that refuses the map can be taken out again.
-            Some(0) => *number >= wanted.shards && !is_used(map, *number),
+            Some(0) => !wanted.keeps(*number) && !is_used(map, *number),
             epoch => epoch == Some(map.epoch),
         })
 }
@@ -127,8 +128,8 @@ fn is_used_up(wanted: &Sharding, map: &Map) -> bool {
 
 /// Returns the shards without a map that may get this one. All shards must have answered, and none may have a newer
 /// map: with an outdated one, a shard would serve partitions that have left an earlier shard of its number.
-pub fn newcomers(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards) -> BTreeSet<u32> {
-    let epoch = |number: &u32| seen.get(number).and_then(SeenShard::epoch);
+pub fn newcomers(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards) -> BTreeSet<ShardId> {
+    let epoch = |number: &ShardId| seen.get(number).and_then(SeenShard::epoch);
     let is_newest = |map: &&Map| {
         map.shards
             .keys()
@@ -143,7 +144,7 @@ pub fn newcomers(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards) -> BTreeS
         return BTreeSet::new();
     };
     let is_accepted = wanted.accept_loss_at_epoch == Some(map.epoch);
-    let may_begin = |number: &&u32| {
+    let may_begin = |number: &&ShardId| {
         epoch(number) == Some(0) && (is_accepted || !has_lost_data(map, seen, **number))
     };
     map.shards.keys().filter(may_begin).copied().collect()
@@ -151,43 +152,43 @@ pub fn newcomers(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards) -> BTreeS
 
 /// Whether a shard has partitions but no map, which it stores with its data. Every shard has confirmed the first map
 /// before there is a second, and a new one confirms a map before it gets a partition.
-pub fn has_lost_data(map: &Map, seen: &SeenShards, shard: u32) -> bool {
+pub fn has_lost_data(map: &Map, seen: &SeenShards, shard: ShardId) -> bool {
     map.epoch > 1 && is_used(map, shard) && seen.get(&shard).and_then(SeenShard::epoch) == Some(0)
 }
 
 /// Whether a shard owns or receives a partition.
-pub(super) fn is_used(map: &Map, shard: u32) -> bool {
+pub(super) fn is_used(map: &Map, shard: ShardId) -> bool {
     map.partitions.iter().any(|it| it.involves(shard))
 }
 
 fn first(wanted: &Sharding, seen: &SeenShards) -> Map {
-    let owned = |shard: u32| {
+    let owned = |shard: ShardId| {
         let partition = Partition {
             shard,
             ..Partition::default()
         };
         std::iter::repeat_n(partition, wanted.quota(shard) as usize)
     };
-    let shards = seen.range(..wanted.shards);
+    let shards = seen.range(..ShardId(wanted.shards));
     Map {
         id: wanted.uid.clone(),
         epoch: 1,
         shards: shards
             .map(|(number, it)| (*number, it.addresses.clone()))
             .collect(),
-        partitions: (0..wanted.shards).flat_map(owned).collect(),
+        partitions: ShardId::all(wanted.shards).flat_map(owned).collect(),
     }
 }
 
 fn advance(wanted: &Sharding, current: &Map, seen: &SeenShards) -> Map {
     let (mut map, is_whole) = (current.clone(), have_all_confirmed(wanted, current, seen));
     for (number, shard) in seen {
-        let is_new = is_whole && *number < wanted.shards && shard.status.is_some();
+        let is_new = is_whole && wanted.keeps(*number) && shard.status.is_some();
         if is_new || map.shards.contains_key(number) {
             map.shards.insert(*number, shard.addresses.clone());
         }
     }
-    let confirmed = |shard: u32| {
+    let confirmed = |shard: ShardId| {
         seen.get(&shard)?
             .status
             .as_ref()
@@ -209,7 +210,7 @@ fn advance(wanted: &Sharding, current: &Map, seen: &SeenShards) -> Map {
         while start_move(wanted, &mut map, seen) {}
         map.shards.retain(|number, _| {
             !is_whole
-                || *number < wanted.shards
+                || wanted.keeps(*number)
                 || is_used(current, *number)
                 || !leftovers(seen, *number).is_empty()
         });
@@ -252,7 +253,7 @@ fn is_complete(number: u32, partition: &Partition, seen: &SeenShards) -> bool {
     is_same && arrival.is_some_and(|it| it.phase == ArrivalPhase::Complete)
 }
 
-fn leftovers(seen: &SeenShards, shard: u32) -> &BTreeSet<u32> {
+fn leftovers(seen: &SeenShards, shard: ShardId) -> &BTreeSet<u32> {
     static NONE: BTreeSet<u32> = BTreeSet::new();
     let status = seen.get(&shard).and_then(|it| it.status.as_ref());
     status.map_or(&NONE, |it| &it.leftovers)
@@ -260,19 +261,19 @@ fn leftovers(seen: &SeenShards, shard: u32) -> &BTreeSet<u32> {
 
 /// Orders one move between two ready shards that take part in no other. Returns whether there was one.
 fn start_move(wanted: &Sharding, map: &mut Map, seen: &SeenShards) -> bool {
-    let is_idle = |shard: u32| {
+    let is_idle = |shard: ShardId| {
         let is_moving = |it: &Partition| it.to.is_some() && it.involves(shard);
         let is_ready =
             seen.get(&shard).is_some_and(|it| it.is_ready) && has_confirmed(map, seen, shard);
         wanted.balance != Balance::Off && is_ready && !map.partitions.iter().any(is_moving)
     };
-    let may_take = |shard: u32| {
+    let may_take = |shard: ShardId| {
         is_idle(shard)
             && seen
                 .get(&shard)
                 .is_some_and(|it| !it.is_unnamed && !it.is_unexposed)
     };
-    let can_arrive = |from: u32, (number, to): (u32, u32)| {
+    let can_arrive = |from: ShardId, (number, to): (u32, ShardId)| {
         map.partitions[number as usize].shard == from && !leftovers(seen, to).contains(&number)
     };
     let Some((number, to)) = Scales::new(wanted, map, seen).next((is_idle, may_take), can_arrive)

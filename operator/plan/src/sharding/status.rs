@@ -5,6 +5,7 @@ use tandem_api::instances::RestoreFrom;
 use tandem_api::instances::{ArchivePeriod, BackupStatus, Tls, Verify};
 use tandem_api::sharded_cluster::{Balance, MoveStatus, ShardSummary, ShardedClusterStatus};
 use tandem_api::{Condition, ConditionStatus};
+use tandem_proto::ShardId;
 use tandem_proto::shards::{ArrivalPhase, Map};
 
 use super::SeenShard;
@@ -29,7 +30,7 @@ pub fn status(
 ) -> ShardedClusterStatus {
     let none = Map::default();
     let map = plan.map.as_ref().unwrap_or(&none);
-    let summary = |number: &u32| ShardSummary {
+    let summary = |number: &ShardId| ShardSummary {
         name: wanted.shard_name(*number),
         ready: seen.get(number).is_some_and(|it| it.is_ready),
         address: seen
@@ -76,7 +77,7 @@ pub fn status(
         "UsersApplied",
     ]
     .into_iter();
-    let of_first = of_first.filter_map(|kind| seen.get(&0)?.condition(kind));
+    let of_first = of_first.filter_map(|kind| seen.get(&ShardId::FIRST)?.condition(kind));
     conditions.extend(of_first.map(|it| Condition {
         observed_generation: wanted.generation,
         ..it.clone()
@@ -100,7 +101,7 @@ pub fn status(
             .filter(|it| map.owned_by(**it).next().is_some())
             .count() as u32,
         unserved_partitions: unserved(map, seen),
-        archive: seen.get(&0).and_then(|it| it.archive.clone()),
+        archive: seen.get(&ShardId::FIRST).and_then(|it| it.archive.clone()),
     }
 }
 
@@ -129,7 +130,7 @@ impl SeenShard {
 
 /// Counts the partitions that refuse writes. A cluster that has never served any has none.
 fn unserved(map: &Map, seen: &SeenShards) -> u32 {
-    let is_out = |shard: u32| map.epoch > 1 && seen.get(&shard).is_none_or(SeenShard::is_out);
+    let is_out = |shard: ShardId| map.epoch > 1 && seen.get(&shard).is_none_or(SeenShard::is_out);
     map.partitions.iter().filter(|it| is_out(it.shard)).count() as u32
 }
 
@@ -185,7 +186,7 @@ fn moves(wanted: &Sharding, map: &Map, seen: &SeenShards) -> Vec<MoveStatus> {
 }
 
 /// Says why a shard cannot serve or move partitions.
-fn trouble(wanted: &Sharding, seen: &SeenShards, number: u32) -> Option<String> {
+fn trouble(wanted: &Sharding, seen: &SeenShards, number: ShardId) -> Option<String> {
     let name = wanted.shard_name(number);
     let Some(shard) = seen.get(&number).filter(|it| it.is_ready) else {
         let ready = seen.get(&number).and_then(|it| it.condition("Ready"));
@@ -215,8 +216,8 @@ fn listed(problems: &[String]) -> String {
 }
 
 /// Returns the shards that have partitions.
-fn in_use(plan: &MapPlan) -> impl Iterator<Item = u32> {
-    let is_needed = |number: &u32| plan.map.as_ref().is_none_or(|map| is_used(map, *number));
+fn in_use(plan: &MapPlan) -> impl Iterator<Item = ShardId> {
+    let is_needed = |number: &ShardId| plan.map.as_ref().is_none_or(|map| is_used(map, *number));
     plan.shards.iter().copied().filter(is_needed)
 }
 
@@ -300,7 +301,7 @@ fn of_tls<'a>(seen: &'a SeenShards, kind: &str) -> Option<Verdict<'a>> {
 
 /// Returns the verdict of the first shard, which has the gateway, if another cluster is the writer.
 fn writer_elsewhere(seen: &SeenShards) -> Option<Verdict<'_>> {
-    let ready = seen.get(&0)?.condition("Ready")?;
+    let ready = seen.get(&ShardId::FIRST)?.condition("Ready")?;
     let (holds, reason) = (ready.status == ConditionStatus::True, ready.reason.as_str());
     [WRITER_ELSEWHERE, WRITER_UNREACHABLE]
         .contains(&reason)
@@ -319,7 +320,7 @@ fn ready<'a>(
     if let Some(lost) = lost(wanted, plan, seen) {
         return lost;
     }
-    let mut used: Vec<u32> = in_use(plan).collect();
+    let mut used: Vec<ShardId> = in_use(plan).collect();
     if !used.is_empty()
         && used
             .iter()
@@ -334,7 +335,7 @@ fn ready<'a>(
         .iter()
         .filter_map(|it| trouble(wanted, seen, *it))
         .collect();
-    let serves = |number: &u32| {
+    let serves = |number: &ShardId| {
         let shard = seen.get(number).filter(|it| it.epoch() > Some(0));
         shard
             .and_then(|it| it.condition("Writable"))
@@ -393,8 +394,10 @@ fn balanced(
         return (false, "Conflict", conflict.clone());
     }
     let mut all = plan.shards.iter();
-    let is_exact = seen.keys().copied().eq(0..wanted.shards);
-    let unnamed = seen.range(..wanted.shards).find(|(_, it)| it.is_unnamed);
+    let is_exact = seen.keys().copied().eq(ShardId::all(wanted.shards));
+    let unnamed = seen
+        .range(..ShardId(wanted.shards))
+        .find(|(_, it)| it.is_unnamed);
     if let Some((_, shard)) = unnamed.filter(|_| moves.is_empty() && moves_left > 0) {
         let host = &shard.addresses.primary.host;
         return (
@@ -406,7 +409,7 @@ fn balanced(
         );
     }
     let unexposed = seen
-        .range(..wanted.shards)
+        .range(..ShardId(wanted.shards))
         .find(|(_, it)| it.is_ready && it.is_unexposed);
     if let Some((number, _)) = unexposed.filter(|_| moves.is_empty() && moves_left > 0) {
         let name = wanted.shard_name(*number);

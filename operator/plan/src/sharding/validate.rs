@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tandem_api::instances::RestoreFrom;
 use tandem_api::sharded_cluster::{Balance, PARTITIONS_MAX, shard_name};
 use tandem_api::{DoubleMasterSpec, ShardedCluster, SingleMasterSpec};
+use tandem_proto::ShardId;
 
 /// A valid `ShardedCluster`.
 #[derive(Debug, Clone, PartialEq)]
@@ -111,14 +112,19 @@ impl Sharding {
     }
 
     /// Returns the name of the resource of a shard.
-    pub fn shard_name(&self, number: u32) -> String {
-        shard_name(&self.name, number)
+    pub fn shard_name(&self, number: ShardId) -> String {
+        shard_name(&self.name, number.0)
+    }
+
+    /// Whether a shard is one of those that the cluster should have.
+    pub(super) fn keeps(&self, shard: ShardId) -> bool {
+        shard.is_among(self.shards)
     }
 
     /// Returns the number of partitions that a shard should have.
-    pub(super) fn quota(&self, shard: u32) -> u32 {
-        let has_extra = shard < self.partitions % self.shards;
-        u32::from(shard < self.shards) * (self.partitions / self.shards + u32::from(has_extra))
+    pub(super) fn quota(&self, shard: ShardId) -> u32 {
+        let has_extra = shard.is_among(self.partitions % self.shards);
+        u32::from(self.keeps(shard)) * (self.partitions / self.shards + u32::from(has_extra))
     }
 }
 

@@ -10,6 +10,7 @@ use std::panic::catch_unwind;
 use serde_json::json;
 use tandem_api::{Condition, ConditionStatus};
 use tandem_plan::sharding::{events, is_ready, newcomers, plan, status};
+use tandem_proto::ShardId;
 
 use world::{World, sharding};
 
@@ -32,7 +33,7 @@ fn disturb(seed: u64) {
         match world.rng.u32(..40) {
             0..=2 => world.wanted.shards = world.rng.u32(1..=6),
             3 | 4 => {
-                let number = world.rng.u32(..6);
+                let number = ShardId(world.rng.u32(..6));
                 world.shard(number).is_down = true;
             }
             5..=15 => world.shards.values_mut().for_each(|it| it.is_down = false),
@@ -98,10 +99,10 @@ fn a_cluster_that_is_created_again_with_fewer_shards_collects_all_partitions() {
 #[test]
 fn the_volumes_of_another_cluster_stop_the_growth_until_it_is_undone() {
     let mut world = settled(1, 4);
-    let mut foreign = world.shard(0).assignment.clone().unwrap();
-    (foreign.shard, foreign.map.id) = (1, "other".into());
+    let mut foreign = world.shard(ShardId(0)).assignment.clone().unwrap();
+    (foreign.shard, foreign.map.id) = (ShardId(1), "other".into());
     foreign.map.epoch = 9;
-    (world.shard(1).assignment, world.wanted.shards) = (Some(foreign), 2);
+    (world.shard(ShardId(1)).assignment, world.wanted.shards) = (Some(foreign), 2);
     world.round();
     let message = world.round().conditions.remove(0).message;
     assert!(
@@ -211,7 +212,7 @@ fn a_cluster_reports_the_writer_that_its_first_shard_knows() {
 fn a_shard_without_its_data_gets_no_map_until_that_loss_is_accepted() {
     let mut world = settled(2, 4);
     let mut seen = world.exchange(&BTreeSet::new());
-    seen.get_mut(&1)
+    seen.get_mut(&ShardId(1))
         .unwrap()
         .status
         .as_mut()
@@ -238,7 +239,7 @@ fn a_shard_without_its_data_gets_no_map_until_that_loss_is_accepted() {
             &seen,
         )
     };
-    assert_eq!(accepted(&world), [1].into());
+    assert_eq!(accepted(&world), [ShardId(1)].into());
     world.settle();
     assert!(
         accepted(&world).is_empty(),
@@ -249,25 +250,25 @@ fn a_shard_without_its_data_gets_no_map_until_that_loss_is_accepted() {
 #[test]
 fn no_partition_moves_to_a_shard_that_the_certificate_lacks() {
     let mut world = settled(2, 6);
-    (world.wanted.shards, world.shard(2).is_unnamed) = (3, true);
+    (world.wanted.shards, world.shard(ShardId(2)).is_unnamed) = (3, true);
     let status = (0..20).map(|_| world.round()).last().unwrap();
     assert_eq!(
         (world.moves(), &*status.conditions[1].reason),
         (0, "NotInCertificate")
     );
-    world.shard(2).is_unnamed = false;
+    world.shard(ShardId(2)).is_unnamed = false;
     world.settle();
 }
 
 #[test]
 fn no_partition_moves_to_a_shard_that_external_clients_cannot_reach() {
     let mut world = settled(2, 6);
-    (world.wanted.shards, world.shard(2).is_unexposed) = (3, true);
+    (world.wanted.shards, world.shard(ShardId(2)).is_unexposed) = (3, true);
     let status = (0..20).map(|_| world.round()).last().unwrap();
     assert_eq!(
         (world.moves(), &*status.conditions[1].reason),
         (0, "NotExposed")
     );
-    world.shard(2).is_unexposed = false;
+    world.shard(ShardId(2)).is_unexposed = false;
     world.settle();
 }

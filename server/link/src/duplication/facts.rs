@@ -6,7 +6,7 @@ use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Origin;
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, ShardId};
 
 /// Contents of one database of a gateway.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,9 +51,9 @@ pub struct Sharding {
     /// Id of the shard map.
     pub id: String,
     /// The shard that serves each partition. A partition is missing while that is unknown.
-    pub owners: BTreeMap<u32, u32>,
+    pub owners: BTreeMap<u32, ShardId>,
     /// Server ids of the masters, by shard.
-    pub masters: BTreeMap<u32, BTreeSet<ServerId>>,
+    pub masters: BTreeMap<ShardId, BTreeSet<ServerId>>,
     /// Reports of the groups of other shards, by server id.
     pub reports: BTreeMap<ServerId, GroupReport>,
     /// Describes a shard that is not connected to the gateway.

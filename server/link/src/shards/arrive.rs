@@ -5,11 +5,12 @@ use super::layout::Layout;
 use super::marks::Handoff;
 use crate::Rule;
 use std::collections::BTreeMap;
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Arrival, ArrivalPhase, Move};
 use tandem_store::{Database, Place};
 
 /// Iterates over the moves whose data has to be fetched, each with its old shard.
-pub fn wanted(layout: &Layout) -> impl Iterator<Item = (Move, u32)> {
+pub fn wanted(layout: &Layout) -> impl Iterator<Item = (Move, ShardId)> {
     layout.numbered().filter_map(|(number, place)| match place {
         Place::Arriving { from } | Place::Due { from } => Some((layout.move_of(number)?, from)),
         _ => None,

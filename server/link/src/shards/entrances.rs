@@ -8,6 +8,7 @@
 //! no longer repeated, unless it is from an epoch that the directory has not seen.
 
 use std::collections::BTreeMap;
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Announcement, Directory, Health, Roster};
 
 /// Interval at which an entrance repeats its announcement.
@@ -31,7 +32,7 @@ impl Heard {
 
 /// The latest announcement of each shard in the directory.
 #[derive(Debug, Default)]
-pub struct Entrances(BTreeMap<u32, Heard>);
+pub struct Entrances(BTreeMap<ShardId, Heard>);
 
 impl Entrances {
     /// Keeps an announcement, unless one with a later route is still being repeated. Returns whether its route is new.
@@ -58,7 +59,7 @@ impl Entrances {
     }
 
     /// Returns the announcement of a shard, unless the directory knows better.
-    pub fn get(&self, shard: u32, directory: &Directory, now_ms: u64) -> Option<&Announcement> {
+    pub fn get(&self, shard: ShardId, directory: &Directory, now_ms: u64) -> Option<&Announcement> {
         let heard = self.0.get(&shard)?;
         let announcement = &heard.announcement;
         let mut nodes = directory.shards.get(&shard)?.nodes.iter();
@@ -107,14 +108,14 @@ mod tests {
         Directory {
             cluster: "c".into(),
             version,
-            shards: [(0, roster)].into(),
+            shards: [(ShardId(0), roster)].into(),
         }
     }
 
     fn announcement(holder: &str, revision: u64, epoch: u64) -> Announcement {
         Announcement {
             cluster: "c".into(),
-            shard: 0,
+            shard: ShardId(0),
             epoch: Epoch(epoch),
             route: Route {
                 revision,
@@ -133,7 +134,10 @@ mod tests {
         assert!(entrances.hear(elected.clone(), &first, 0));
         assert!(!entrances.hear(announcement("a", 1, 1), &first, 1));
         let outdated = directory(2, Health::Failed);
-        assert_eq!(entrances.get(0, &outdated, FRESH_MS), Some(&elected));
+        assert_eq!(
+            entrances.get(ShardId(0), &outdated, FRESH_MS),
+            Some(&elected)
+        );
     }
 
     #[test]
@@ -141,9 +145,12 @@ mod tests {
         let first = directory(1, Health::Online);
         let mut entrances = Entrances::default();
         entrances.hear(announcement("b", 2, 1), &first, 0);
-        assert!(entrances.get(0, &first, FRESH_MS - 1).is_some());
-        assert_eq!(entrances.get(0, &first, FRESH_MS), None);
-        assert_eq!(entrances.get(0, &directory(2, Health::Failed), 1), None);
+        assert!(entrances.get(ShardId(0), &first, FRESH_MS - 1).is_some());
+        assert_eq!(entrances.get(ShardId(0), &first, FRESH_MS), None);
+        assert_eq!(
+            entrances.get(ShardId(0), &directory(2, Health::Failed), 1),
+            None
+        );
         // The revisions of a shard that was created again begin at 1.
         assert!(entrances.hear(announcement("a", 1, 1), &first, FRESH_MS));
     }
@@ -151,7 +158,7 @@ mod tests {
     #[test]
     fn other_clusters_and_unknown_shards_are_ignored() {
         let mut entrances = Entrances::default();
-        for (cluster, shard) in [("other", 0), ("c", 1)] {
+        for (cluster, shard) in [("other", ShardId(0)), ("c", ShardId(1))] {
             let foreign = Announcement {
                 cluster: cluster.into(),
                 shard,

@@ -3,6 +3,7 @@
 use super::marks::Marks;
 use crate::duplication::Stay;
 use std::sync::Arc;
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Assignment, Move, Shard};
 use tandem_store::Place;
 
@@ -24,7 +25,7 @@ impl Layout {
     }
 
     /// Returns the shard to which clients are sent for a partition. That can be ahead of the map.
-    pub fn owner(&self, partition: u32) -> u32 {
+    pub fn owner(&self, partition: u32) -> ShardId {
         match self.places[partition as usize] {
             Place::Unsharded | Place::Here { .. } | Place::Due { .. } => self.assignment.shard,
             Place::Leaving { to, .. } | Place::Left { to } => to,
@@ -33,7 +34,7 @@ impl Layout {
     }
 
     /// Returns the addresses of a shard; `None` if it is newer than the map.
-    pub fn shard(&self, number: u32) -> Option<&Shard> {
+    pub fn shard(&self, number: ShardId) -> Option<&Shard> {
         self.assignment.map.shards.get(&number)
     }
 
@@ -50,7 +51,7 @@ impl Layout {
     }
 
     /// Returns the new shard, if the map orders this very move away from here.
-    pub(super) fn destination(&self, id: &Move) -> Option<u32> {
+    pub(super) fn destination(&self, id: &Move) -> Option<ShardId> {
         if self.move_of(id.partition)? != *id {
             return None;
         }

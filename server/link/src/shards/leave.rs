@@ -10,13 +10,13 @@ use crate::message::WelcomeDatabase;
 use crate::source::{Receiver, answer_database};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tandem_proto::InstanceId;
 use tandem_proto::shards::{Assignment, Move};
+use tandem_proto::{InstanceId, ShardId};
 use tandem_store::mark::{Mark, MoveMark, MoveStep};
 use tandem_store::{Database, Lsn, Place, SYSTEM, Store, StoreError};
 
 /// Returns the layout and the new shard, if this is a master whose map orders the move.
-pub fn ordered(member: &dyn Member, id: &Move) -> Result<(Arc<Layout>, u32), MoveError> {
+pub fn ordered(member: &dyn Member, id: &Move) -> Result<(Arc<Layout>, ShardId), MoveError> {
     require(member.is_master(), "this instance is not a master")?;
     if let Some(layout) = member.shards().layout()
         && let Some(to) = layout.destination(id)
@@ -82,7 +82,7 @@ pub fn give(
     } else {
         write_first_mark(member, database, leave)?;
     }
-    tracing::info!(partition = id.partition, to, "partition leaves");
+    tracing::info!(partition = id.partition, to = to.0, "partition leaves");
     Ok(())
 }
 
@@ -172,7 +172,7 @@ pub(super) struct Report {
     pub(super) kept: BTreeSet<u32>,
     /// The new shard of each partition that has a mark although the map orders no move. That would take a master that
     /// is paused across a cancellation. The operator then repeats the order.
-    pub(super) departures: BTreeMap<u32, u32>,
+    pub(super) departures: BTreeMap<u32, ShardId>,
 }
 
 /// Compares the marks of this shard's partitions with the map, if this is a master.

@@ -6,6 +6,7 @@ use super::state::Stored;
 use super::{MoveError, arrive, discard, leave, require};
 use crate::Rule;
 use std::cmp::Ordering;
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Assignment, Partition, ShardStatus};
 use tandem_store::{Lsn, SYSTEM, Store};
 
@@ -34,7 +35,7 @@ pub fn status(member: &dyn Member) -> Option<ShardStatus> {
 
 /// Whether an entry of the map can follow another in the shard `own`. One that goes back would make it discard the only
 /// copy. Entries of other shards only direct clients.
-fn continues(new: &Partition, old: &Partition, own: u32) -> bool {
+fn continues(new: &Partition, old: &Partition, own: ShardId) -> bool {
     if !new.involves(own) && !old.involves(own) {
         return true;
     }

@@ -7,8 +7,8 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use tandem_merge::{Dot, History};
-use tandem_proto::ServerId;
 use tandem_proto::shards::Partition;
+use tandem_proto::{ServerId, ShardId};
 use tandem_store::Place;
 use tandem_store::mark::{Mark, MoveMark, MoveStep};
 
@@ -24,7 +24,7 @@ pub struct Handoff {
     /// Number of the move.
     pub(super) number: u32,
     /// The new shard.
-    pub(super) to: u32,
+    pub(super) to: ShardId,
     /// Number of masters in the old shard.
     masters: usize,
     /// Server ids of those that have written their last record.
@@ -84,12 +84,12 @@ impl Marks {
     }
 
     /// Returns the mark with which a quorum announces a move.
-    pub fn intent(self, number: u32, to: u32) -> Mark {
+    pub fn intent(self, number: u32, to: ShardId) -> Mark {
         self.mark(number, MoveStep::Intent { to })
     }
 
     /// Returns the mark that stops the writes of a shard with this number of masters.
-    pub fn leave(self, number: u32, to: u32, masters: NonZeroU32) -> Mark {
+    pub fn leave(self, number: u32, to: ShardId, masters: NonZeroU32) -> Mark {
         self.mark(number, MoveStep::Leave { to, masters })
     }
 
@@ -112,7 +112,7 @@ impl Marks {
     }
 
     /// Whether a history ends with a move from the shard `own` for which every master has written its last record.
-    pub(super) fn has_left(self, history: &History, own: u32) -> bool {
+    pub(super) fn has_left(self, history: &History, own: ShardId) -> bool {
         self.last_handoff(history)
             .is_some_and(|it| it.to != own && it.is_complete())
     }
@@ -136,7 +136,7 @@ impl Marks {
     /// Returns the last move in a history of the shard `own`, taking an `Intent` for `Leave`.
     ///
     /// The new shard receives the `Intent` with the log, and ignores it, because the old shard may still be serving.
-    pub(super) fn last_intended(self, history: &History, own: u32) -> Option<Handoff> {
+    pub(super) fn last_intended(self, history: &History, own: ShardId) -> Option<Handoff> {
         let intent = self.last_intent(history).filter(|it| it.to != own);
         let Some(handoff) = self.last_handoff(history) else {
             return intent;
@@ -164,7 +164,7 @@ impl Marks {
 pub fn place_of(
     entry: &Partition,
     handoff: Option<&Handoff>,
-    own: u32,
+    own: ShardId,
     server_id: ServerId,
 ) -> Place {
     let from = entry.shard;
@@ -220,40 +220,52 @@ mod tests {
     fn an_intent_stands_for_leave_only_in_the_old_shard_and_until_leave_follows() {
         let marks = Marks::of("cluster");
         let log = [
-            marks.intent(1, 7),
-            marks.leave(1, 7, ONE),
+            marks.intent(1, ShardId(7)),
+            marks.leave(1, ShardId(7), ONE),
             marks.closed(1, ServerId(1)),
         ];
-        let entry = Partition::new(3, 0, Some(7));
-        let place = |history: &History, shard: u32| {
+        let entry = Partition::new(ShardId(3), 0, Some(ShardId(7)));
+        let place = |history: &History, shard: ShardId| {
             let handoff = marks.last_intended(history, shard);
             place_of(&entry, handoff.as_ref(), shard, ServerId(1))
         };
         let intended = history(&log[..1]);
         assert!(marks.has_intent(1, &intended));
         assert!(!marks.has_leave(1, &intended));
-        assert_eq!(place(&intended, 3), Place::Leaving { number: 1, to: 7 });
-        assert_eq!(place(&intended, 7), Place::Arriving { from: 3 });
-        assert_eq!(place(&history(&log), 3), Place::Left { to: 7 });
+        assert_eq!(
+            place(&intended, ShardId(3)),
+            Place::Leaving {
+                number: 1,
+                to: ShardId(7)
+            }
+        );
+        assert_eq!(
+            place(&intended, ShardId(7)),
+            Place::Arriving { from: ShardId(3) }
+        );
+        assert_eq!(
+            place(&history(&log), ShardId(3)),
+            Place::Left { to: ShardId(7) }
+        );
     }
 
     #[test]
     fn no_prefix_of_the_marks_lets_two_shards_serve_whatever_their_maps_say() {
         let marks = Marks::of("cluster");
         let log = [
-            marks.leave(1, 7, TWO),
+            marks.leave(1, ShardId(7), TWO),
             marks.closed(1, ServerId(1)),
             marks.closed(1, ServerId(2)),
         ];
-        let entries = [None, Some(7)].map(|to| Partition::new(3, 0, to));
+        let entries = [None, Some(ShardId(7))].map(|to| Partition::new(ShardId(3), 0, to));
         for length in 0..=log.len() {
             let handoff = marks.last_handoff(&history(&log[..length]));
             for entry in &entries {
                 let serves =
                     |shard, id| place_of(entry, handoff.as_ref(), shard, ServerId(id)).is_served();
-                assert_eq!(serves(3, 1), length == 0);
-                assert_eq!(serves(3, 2), length == 0);
-                assert_eq!(serves(7, 9), length == log.len());
+                assert_eq!(serves(ShardId(3), 1), length == 0);
+                assert_eq!(serves(ShardId(3), 2), length == 0);
+                assert_eq!(serves(ShardId(7), 9), length == log.len());
             }
         }
     }
@@ -263,13 +275,13 @@ mod tests {
         let marks = Marks::of("cluster");
         let others = Marks::of("other");
         let log = [
-            marks.leave(1, 7, ONE),
+            marks.leave(1, ShardId(7), ONE),
             marks.closed(1, ServerId(1)),
-            others.leave(5, 7, ONE),
+            others.leave(5, ShardId(7), ONE),
         ];
         let handoff = marks.last_handoff(&history(&log));
-        let entry = Partition::new(3, 2, None);
-        let place = place_of(&entry, handoff.as_ref(), 3, ServerId(1));
+        let entry = Partition::new(ShardId(3), 2, None);
+        let place = place_of(&entry, handoff.as_ref(), ShardId(3), ServerId(1));
         assert_eq!(place, Place::Here { moves: 2 });
         assert_eq!(
             marks.former_masters(&history(&log)),

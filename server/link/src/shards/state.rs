@@ -385,15 +385,16 @@ fn decode<T: Stored>(value: &[u8], deployment: Option<&str>) -> Option<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tandem_proto::ShardId;
 
     #[test]
     fn a_copy_of_the_volumes_does_not_know_the_addresses_of_the_original() {
         let mut original = Assignment::default();
-        let shard = original.map.shards.entry(0).or_default();
+        let shard = original.map.shards.entry(ShardId(0)).or_default();
         shard.primary.host = "shop-0-rw.production.svc".to_owned();
         let value = serde_json::to_vec(&("production/shop-0", &original)).unwrap();
         assert_eq!(decode(&value, Some("production/shop-0")), Some(original));
         let copy: Assignment = decode(&value, Some("staging/shop-0")).unwrap();
-        assert!(!copy.map.shards[&0].is_known());
+        assert!(!copy.map.shards[&ShardId(0)].is_known());
     }
 }

@@ -67,7 +67,7 @@ pub(crate) fn receive(server: &Server, mut announcement: Announcement, sender: I
 fn hear(server: &Server, announcement: &Announcement) {
     if server.instance.hear_entrance(announcement.clone()) {
         let Announcement { shard, route, .. } = announcement;
-        tracing::info!(shard, ?route, "master of a shard announced");
+        tracing::info!(shard = shard.0, ?route, "master of a shard announced");
         server.arrivals.changed.notify_one();
     }
 }

@@ -20,7 +20,7 @@ use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::shards::Move;
 use tandem_proto::value::decode;
-use tandem_proto::{Address, Value};
+use tandem_proto::{Address, ShardId, Value};
 use tandem_replication::pipe::single::Tunnel;
 use tandem_replication::state::shared::Shared;
 use tandem_script::Script;
@@ -65,7 +65,7 @@ pub(super) async fn run(server: Arc<Server>) {
 }
 
 /// Returns the number of the first shard, unless that is this one, or its address is unknown.
-fn first_shard(layout: &Layout) -> Option<u32> {
+fn first_shard(layout: &Layout) -> Option<ShardId> {
     let (number, shard) = layout.assignment.map.shards.first_key_value()?;
     (*number != layout.assignment.shard && shard.is_known()).then_some(*number)
 }

@@ -16,8 +16,8 @@ use tandem_instance::base::tasks::boxed;
 use tandem_instance::caller::{CallError, Caller};
 use tandem_link::quorum::{Barrier, Passage};
 use tandem_lock::Mutex;
-use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
+use tandem_proto::{Address, ShardId};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -53,7 +53,7 @@ struct Queue {
 
 /// The queues by the number of their shard.
 #[derive(Debug, Default)]
-pub(crate) struct Relay(Mutex<BTreeMap<u32, Queue>>);
+pub(crate) struct Relay(Mutex<BTreeMap<ShardId, Queue>>);
 
 impl Relay {
     /// Queues a message for all other shards, and with `includes_own` also for the primary of this one.
@@ -113,7 +113,7 @@ impl Relay {
 async fn deliver(
     instance: Arc<Instance>,
     cluster: String,
-    shard: u32,
+    shard: ShardId,
     mut queue: UnboundedReceiver<Waiting>,
 ) {
     let mut address = instance.entrance_of(shard).unwrap_or_default();
@@ -174,7 +174,7 @@ enum Loss {
 /// Sends a command to the entrance of a shard. `address` is that of `caller`, and both follow the entrance.
 async fn send(
     instance: &Instance,
-    shard: u32,
+    shard: ShardId,
     address: &mut Address,
     caller: &mut Caller,
     args: &[Vec<u8>],
@@ -209,10 +209,10 @@ async fn passes(instance: &Instance, barrier: Option<&Barrier>) -> bool {
     passage() == Passage::Open
 }
 
-fn report_loss(shard: u32, reason: &str) {
+fn report_loss(shard: ShardId, reason: &str) {
     if let Some(omitted) = DROPPED.admit() {
         tracing::warn!(
-            shard,
+            shard = shard.0,
             reason,
             omitted,
             "published messages for another shard dropped"

@@ -10,7 +10,7 @@ use tandem_link::quorum::Gate;
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{Health, Roster, SLOTS, slots_of};
 use tandem_proto::status::LinkKind;
-use tandem_proto::{Address, InstanceId, Side};
+use tandem_proto::{Address, InstanceId, ShardId, Side};
 use tandem_script::{Digest, digest};
 
 /// An instance of a shard, or an address of it.
@@ -74,7 +74,7 @@ impl Topology {
             let owner = layout.owner(number);
             layout.shard(owner).map_or(entry.shard, |_| owner)
         };
-        let owners: Vec<u32> = map.numbered().map(owner).collect();
+        let owners: Vec<ShardId> = map.numbered().map(owner).collect();
         let own_id = instance.meta().instance_id;
         let shards = map.shards.iter().filter_map(|(number, shard)| {
             let id = |part: &str| digest(format!("{}/{number}/{part}", map.id).as_bytes());
@@ -316,7 +316,7 @@ fn is_cut_off(server: &Server) -> bool {
 }
 
 /// Returns the slots of a shard, given the owner of each partition.
-fn ranges_of(owners: &[u32], shard: u32) -> Vec<RangeInclusive<u16>> {
+fn ranges_of(owners: &[ShardId], shard: ShardId) -> Vec<RangeInclusive<u16>> {
     let mut ranges: Vec<RangeInclusive<u16>> = Vec::new();
     for (partition, _) in (0..).zip(owners).filter(|(_, owner)| **owner == shard) {
         let slots = slots_of(partition, owners.len() as u32);

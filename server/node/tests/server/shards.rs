@@ -16,12 +16,12 @@ mod sharing;
 
 use crate::support::{Client, Site, TIMEOUT, until, until_within};
 use std::collections::BTreeMap;
-use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{
     ArrivalPhase, Assignment, Map, Partition, Shard, ShardStatus, partition_of, slot_of,
 };
 use tandem_proto::value::Value;
+use tandem_proto::{Address, ShardId};
 
 const PARTITIONS: u32 = 4;
 /// Arguments of an instance of a shard.
@@ -91,13 +91,16 @@ impl Cluster {
             replicas: None,
         };
         let partition = |number| Partition {
-            shard: number % primaries.len() as u32,
+            shard: ShardId(number % primaries.len() as u32),
             ..Partition::default()
         };
         let map = Map {
             id: id.to_owned(),
             epoch: 0,
-            shards: (0..).zip(primaries.iter().map(shard)).collect(),
+            shards: (0..)
+                .map(ShardId)
+                .zip(primaries.iter().map(shard))
+                .collect(),
             partitions: (0..PARTITIONS).map(partition).collect(),
         };
         let mut cluster = Self { map };
@@ -105,12 +108,12 @@ impl Cluster {
         cluster
     }
 
-    fn client(&self, shard: u32) -> Client {
+    fn client(&self, shard: ShardId) -> Client {
         Client::connect(self.map.shards[&shard].primary.port)
     }
 
     /// Sends the map to one shard, and returns the reply.
-    fn send(&self, shard: u32) -> Value {
+    fn send(&self, shard: ShardId) -> Value {
         let map = self.map.clone();
         let set = AdminCommand::Shards(ShardsCommand::Set(Assignment { shard, map }));
         self.client(shard).call(&set.to_args())
@@ -125,14 +128,14 @@ impl Cluster {
         }
     }
 
-    fn status(&self, shard: u32) -> ShardStatus {
+    fn status(&self, shard: ShardId) -> ShardStatus {
         let json = self.client(shard).text(&["TANDEM", "SHARDS", "STATUS"]);
         serde_json::from_str(&json).expect("a status")
     }
 
     /// Adds a shard without partitions, and returns its number.
-    fn add_shard(&mut self, primary: &Site) -> u32 {
-        let number = self.map.shards.len() as u32;
+    fn add_shard(&mut self, primary: &Site) -> ShardId {
+        let number = ShardId(self.map.shards.len() as u32);
         let shard = Shard {
             primary: address(primary.port),
             replicas: None,
@@ -142,7 +145,7 @@ impl Cluster {
         number
     }
 
-    fn order(&mut self, partition: u32, to: u32) {
+    fn order(&mut self, partition: u32, to: ShardId) {
         self.map.partitions[partition as usize].to = Some(to);
         self.publish();
     }
@@ -174,7 +177,7 @@ impl Cluster {
         });
     }
 
-    fn relocate(&mut self, partition: u32, to: u32) {
+    fn relocate(&mut self, partition: u32, to: ShardId) {
         self.order(partition, to);
         self.complete(partition);
     }

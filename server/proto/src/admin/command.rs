@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
-use crate::ids::{Epoch, InstanceId, ServerId};
+use crate::ids::{Epoch, InstanceId, ServerId, ShardId};
 use crate::secret::Secret;
 use crate::shards::{Announcement, Assignment, Directory, Move};
 use crate::status::Route;
@@ -142,7 +142,7 @@ pub enum ShardsCommand {
     /// shard's version of the duplications is recent enough.
     Give(Move, u64),
     /// `RELAY cluster shard`: hands the connection over to the duplications of that shard.
-    Relay(String, u32),
+    Relay(String, ShardId),
     /// `PUBLISH cluster (channel message)...`: delivers messages from a node of that cluster within this shard.
     Publish(String, Vec<(Vec<u8>, Vec<u8>)>),
 }

@@ -8,7 +8,7 @@ use super::command::{
     Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
 use crate::address::{Address, is_host};
-use crate::ids::{Epoch, InstanceId, ServerId};
+use crate::ids::{Epoch, InstanceId, ServerId, ShardId};
 use crate::number::parse_i64;
 use crate::refusal::Refusal;
 use crate::secret::Secret;
@@ -451,7 +451,7 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
             ShardsCommand::Share(text(cluster), text(digest), definitions.to_vec())
         }
         [verb, cluster, shard] if is(verb, "relay") => {
-            ShardsCommand::Relay(text(cluster), integer(shard)?)
+            ShardsCommand::Relay(text(cluster), ShardId(integer(shard)?))
         }
         [verb, cluster, ref words @ ..] if is(verb, "publish") && words.len() % 2 == 0 => {
             let pairs = words.chunks_exact(2);

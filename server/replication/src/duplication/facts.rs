@@ -10,6 +10,7 @@ use tandem_link::duplication::{
     Command, CommandError, Comparison, Facts, Holding, Holdings, Pace, Sharding,
 };
 use tandem_link::shards::Layout;
+use tandem_proto::ShardId;
 use tandem_store::{Database, SYSTEM, StoreError};
 
 /// Age of the last report above which commands treat a cluster as disconnected.
@@ -138,7 +139,11 @@ impl Gateway {
             ..Sharding::default()
         };
         let mut reports = vec![(own, Arc::new(self.local_report()))];
-        for shard in map.shards.keys().filter(|it| own == 0 && **it != own) {
+        for shard in map
+            .shards
+            .keys()
+            .filter(|it| own == ShardId::FIRST && **it != own)
+        {
             let mut contacts = self.shards.lock();
             let contact = contacts.entry(*shard).or_default();
             if let Some(report) = contact.report(age_max_ms) {

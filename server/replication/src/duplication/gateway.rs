@@ -17,7 +17,7 @@ use tandem_link::{Frontier, FullMode};
 use tandem_lock::{Mutex, order};
 use tandem_merge::{Dot, Origin};
 use tandem_proto::status::duplication::{DuplicationStatus, Traffic};
-use tandem_proto::{Address, ServerId};
+use tandem_proto::{Address, ServerId, ShardId};
 use tandem_store::{Database, Lsn, StoreError};
 use tokio::sync::watch;
 
@@ -37,7 +37,7 @@ pub struct Gateway {
     /// By name of the cluster.
     pub(super) contacts: Mutex<BTreeMap<String, Contact<Holdings>>>,
     /// By number of the shard.
-    pub(super) shards: Mutex<BTreeMap<u32, Contact<ShardReport>>>,
+    pub(super) shards: Mutex<BTreeMap<ShardId, Contact<ShardReport>>>,
     /// By id of the duplication.
     pub(super) sessions: Mutex<BTreeMap<u64, Sessions>, order::Receivers>,
     /// By number of the local database.
@@ -53,9 +53,9 @@ pub(super) struct Plan {
     pub(super) remotes: BTreeMap<String, Remote>,
     pub(super) flows: BTreeSet<Flow>,
     /// For each partition that another shard serves, the number of that shard.
-    pub(super) relays: BTreeMap<u32, u32>,
+    pub(super) relays: BTreeMap<u32, ShardId>,
     /// The other shards, if this is their gateway.
-    pub(super) shards: BTreeMap<u32, Address>,
+    pub(super) shards: BTreeMap<ShardId, Address>,
     /// The origin of this instance and its run id. If either changes, the sessions have to repeat their handshakes.
     pub(super) life: Option<(Origin, u64)>,
     /// Versions of the summaries, so that a change is reported at once.
@@ -68,7 +68,7 @@ pub(super) enum Site {
     /// This instance, with the current value of [`Plan::life`].
     Local((Origin, u64)),
     /// The shard with this number.
-    Shard(u32),
+    Shard(ShardId),
 }
 
 impl Plan {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use tandem_instance::caller::Caller;
 use tandem_link::duplication::Flow;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
-use tandem_proto::{Code, Refusal};
+use tandem_proto::{Code, Refusal, ShardId};
 use tokio::io::{AsyncReadExt as _, ReadHalf, WriteHalf, split};
 use tokio::time::timeout;
 
@@ -25,7 +25,7 @@ pub(super) enum Errand {
     Session(Flow),
 }
 
-pub(super) async fn open(gateway: &Gateway, shard: u32, errand: &Errand) -> Result<Line> {
+pub(super) async fn open(gateway: &Gateway, shard: ShardId, errand: &Errand) -> Result<Line> {
     let instance = &gateway.shared.instance;
     let layout = instance.shards.layout().context("there is no map")?;
     let entrance = instance
@@ -59,19 +59,19 @@ pub(super) async fn pass_on(one: Line, other: Line, limit: Duration) {
 
 impl Gateway {
     /// Whether this instance is the one that the gateway should talk to for this shard. `cluster` is the map id.
-    pub fn stands_for(&self, cluster: &str, shard: u32) -> bool {
+    pub fn stands_for(&self, cluster: &str, shard: ShardId) -> bool {
         let instance = &self.shared.instance;
         let is_meant = instance.shards.layout().is_some_and(|it| {
             (it.assignment.map.id.as_str(), it.assignment.shard) == (cluster, shard)
         });
-        is_meant && shard != 0 && instance.is_writable() && instance.is_entrance()
+        is_meant && shard != ShardId::FIRST && instance.is_writable() && instance.is_entrance()
     }
 
     /// Returns the error for `DUP` commands, if this instance is in a shard that cannot have the gateway.
     pub fn misdirection(&self) -> Option<Refusal> {
         let shards = &self.shared.instance.shards;
         match shards.layout().map(|it| it.assignment.shard) {
-            Some(1..) => Some(Refusal::fixed(
+            Some(shard) if shard != ShardId::FIRST => Some(Refusal::fixed(
                 Code::Err,
                 "shard 0 has the gateway; send DUP commands there",
             )),

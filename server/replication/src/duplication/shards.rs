@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::socket::Socket;
 use tandem_link::duplication::{Holdings, SharedCatalog};
+use tandem_proto::ShardId;
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
@@ -47,20 +48,24 @@ async fn receive<T: DeserializeOwned>(line: &mut Line) -> Result<T> {
 }
 
 /// Stays connected to a shard until the task is dropped.
-pub(super) async fn keep_briefing(gateway: Arc<Gateway>, shard: u32) {
+pub(super) async fn keep_briefing(gateway: Arc<Gateway>, shard: ShardId) {
     repeat(|| async {
         let Err(error) = Box::pin(brief(&gateway, shard)).await;
         let (reason, mut contacts) = (error.to_string(), gateway.shards.lock());
         let contact = contacts.entry(shard).or_default();
         if contact.failure != reason {
-            tracing::warn!(shard, reason, "shard is not connected to the gateway");
+            tracing::warn!(
+                shard = shard.0,
+                reason,
+                "shard is not connected to the gateway"
+            );
             contact.failure = reason;
         }
     })
     .await;
 }
 
-async fn brief(gateway: &Gateway, shard: u32) -> Result<Infallible> {
+async fn brief(gateway: &Gateway, shard: ShardId) -> Result<Infallible> {
     let mut line = relay::open(gateway, shard, &Errand::Control).await?;
     let (instance, mut plan) = (&gateway.shared.instance, gateway.plan.subscribe());
     let (mut sent, mut last_report) = (None::<(Vec<u64>, Instant)>, None);

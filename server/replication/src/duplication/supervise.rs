@@ -11,6 +11,7 @@ use tandem_instance::base::tasks::{Tasks, boxed};
 use tandem_link::Frontier;
 use tandem_link::duplication::{Catalog, Facts};
 use tandem_link::freshness::Scope;
+use tandem_proto::ShardId;
 use tandem_store::StoreError;
 use tokio::task::block_in_place;
 
@@ -114,12 +115,12 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
     let layout = instance.shards.layout();
     let is_gateway = leads(&catalog);
     if let Some((layout, sharding)) = layout.zip(facts.sharding.as_ref()).filter(|_| is_gateway) {
-        let others = layout.assignment.map.shards.range(1..);
+        let others = layout.assignment.map.shards.range(ShardId(1)..);
         plan.shards = others
             .filter_map(|(at, _)| Some((*at, instance.entrance_of(*at)?)))
             .collect();
         plan.relays.clone_from(&sharding.owners);
-        plan.relays.retain(|_, shard| *shard != 0);
+        plan.relays.retain(|_, shard| *shard != ShardId::FIRST);
     }
     if (is_gateway || is_other_shard) && instance.config.read().duplication_enabled {
         plan.remotes = catalog.usable_remotes(gateway.deployment.as_deref());

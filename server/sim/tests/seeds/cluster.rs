@@ -15,6 +15,7 @@ use tandem_link::routing::Phase;
 use tandem_link::shards::arrive;
 use tandem_merge::Origin;
 use tandem_plan::sharding::{self, SeenShard, SeenShards, Sharding};
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Assignment, Map, Move};
 use tandem_sim::random::Random;
 use tandem_store::{Place, SYSTEM};
@@ -31,11 +32,11 @@ pub(crate) struct Cluster {
     /// All maps that were ever stored.
     history: Vec<Map>,
     /// The shards whose resources exist. The others keep their volumes.
-    shards: BTreeSet<u32>,
-    newcomers: BTreeSet<u32>,
+    shards: BTreeSet<ShardId>,
+    newcomers: BTreeSet<ShardId>,
     /// The answers of the current round, and the calls that it still waits for.
     seen: SeenShards,
-    calls: BTreeMap<u32, CallId>,
+    calls: BTreeMap<ShardId, CallId>,
     /// The condition that was not met in the last round; `None` once the cluster has settled.
     backlog: Option<String>,
     /// By move, and by the origin of the instance that fetches the partition.
@@ -45,7 +46,7 @@ pub(crate) struct Cluster {
     /// The shard that is likely to fail over, and until when.
     shaken: (usize, u64),
     /// For each partition, the highest number of moves after which it was served, and by which shard.
-    served: BTreeMap<u32, (u32, u32)>,
+    served: BTreeMap<u32, (u32, ShardId)>,
 }
 
 impl Cluster {
@@ -118,6 +119,7 @@ impl Cluster {
         self.move_tunnels(worlds)?;
         share_replies(worlds);
         (0..)
+            .map(ShardId)
             .zip(&*worlds)
             .try_for_each(|(shard, it)| self.check(shard, it))
     }
@@ -125,7 +127,7 @@ impl Cluster {
     /// Takes the answers of the shards. Once it has all, it plans, and asks them again.
     fn reconcile(&mut self, worlds: &mut [World]) {
         self.calls.retain(|number, call| {
-            let world = &mut worlds[*number as usize];
+            let world = &mut worlds[number.index()];
             let outcome = world.calls.poll(*call, world.now_ms);
             if let Some(Ok(Reply::Shard(status))) = &outcome {
                 self.seen.entry(*number).or_default().status = Some(status.clone());
@@ -159,10 +161,10 @@ impl Cluster {
         self.newcomers = sharding::newcomers(&self.wanted, &plan, &seen);
         self.shards = plan.shards;
         for &shard in &self.shards {
-            let world = &mut worlds[shard as usize];
+            let world = &mut worlds[shard.index()];
             let writer = world.operator.as_ref().and_then(Resource::rw_target);
             let seen: &mut SeenShard = self.seen.entry(shard).or_default();
-            (seen.addresses.primary, seen.is_ready) = (address(shard as usize), writer.is_some());
+            (seen.addresses.primary, seen.is_ready) = (address(shard.index()), writer.is_some());
             let map = self
                 .stored
                 .clone()
@@ -194,7 +196,7 @@ impl Cluster {
             for (id, from) in arrive::wanted(&layout).filter(|(_, from)| self.shards.contains(from))
             {
                 let [old, new] = worlds
-                    .get_disjoint_mut([from as usize, shard])
+                    .get_disjoint_mut([from.index(), shard])
                     .expect("a move has two shards");
                 let key = (id.clone(), own);
                 let Some(mut tunnel) = before
@@ -206,7 +208,7 @@ impl Cluster {
                 let was_given = tunnel.is_given;
                 let stepped = tunnel.step(old, new, &id);
                 if tunnel.is_given && !was_given {
-                    self.switches.push([from as usize, shard]);
+                    self.switches.push([from.index(), shard]);
                 }
                 match stepped {
                     Ok(()) => drop(self.tunnels.insert(key, tunnel)),
@@ -222,7 +224,7 @@ impl Cluster {
     }
 
     /// Checks that no shard serves a partition that another one has served since, or after it was removed.
-    fn check(&mut self, shard: u32, world: &World) -> Result<(), Failure> {
+    fn check(&mut self, shard: ShardId, world: &World) -> Result<(), Failure> {
         for at in (0..world.instances.len()).filter(|at| world.is_latest_writer(*at)) {
             let layout = world.instances[at].shards.layout();
             for (partition, place) in layout.iter().flat_map(|it| it.numbered()) {

@@ -6,7 +6,7 @@ use tandem_link::neighbours::Neighbour;
 use tandem_link::role::{Appointment, StoredRole};
 use tandem_merge::Origin;
 use tandem_proto::status::Route;
-use tandem_proto::{Epoch, InstanceId, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId, ShardId};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Identity {
@@ -87,6 +87,6 @@ impl Identity {
 }
 
 /// Returns the server id of a group. Those of all shards differ.
-pub(crate) fn server_id(shard: Option<u32>, group: usize) -> ServerId {
-    ServerId(10 * shard.unwrap_or(0) + group as u32 + 1)
+pub(crate) fn server_id(shard: Option<ShardId>, group: usize) -> ServerId {
+    ServerId(10 * shard.unwrap_or(ShardId::FIRST).0 + group as u32 + 1)
 }

@@ -19,8 +19,8 @@ use tandem_link::{Endpoint, Frontier, Host, Now, ReservationTable, Rule};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::steady::{Reading, SteadyClock};
 use tandem_merge::{Origin, Row, Stamp};
-use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::QuorumStatus;
+use tandem_proto::{InstanceId, ShardId};
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_sim::random::Random;
 use tandem_store::database::{OpenReport, Repair};
@@ -74,7 +74,7 @@ pub(crate) struct Layout {
     /// Whether `appendfsync` is `always`.
     pub(crate) is_durable: bool,
     /// Number of its shard, if it is in one.
-    pub(crate) shard: Option<u32>,
+    pub(crate) shard: Option<ShardId>,
     /// A rule that is left out.
     pub(crate) omitted: Option<Rule>,
 }

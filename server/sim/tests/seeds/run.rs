@@ -8,6 +8,7 @@ use crate::sabotage::Sabotage;
 use crate::settings::Settings;
 use crate::world::World;
 use tandem_link::Rule;
+use tandem_proto::ShardId;
 use tandem_sim::random::Random;
 use tandem_support::tier;
 
@@ -61,7 +62,7 @@ impl Run {
         }
         let shards = (0..random.pick(&[2, 2, 3]).min(settings.databases)).map(|number| {
             let settings = Settings {
-                shard: Some(number),
+                shard: Some(ShardId(number)),
                 ..settings.clone()
             };
             World::new(settings, Random::new(random.bits()), sabotage)

@@ -2,6 +2,7 @@
 
 use tandem_link::reservations::Bounds;
 use tandem_link::source::BatchSizes;
+use tandem_proto::ShardId;
 use tandem_sim::random::Random;
 
 use crate::run::{FIRST_ELECTING, FIRST_SHARDED};
@@ -64,7 +65,7 @@ pub(crate) struct Settings {
     pub(crate) groups: Vec<usize>,
     pub(crate) shape: Shape,
     /// Set if the world is the shard with this number.
-    pub(crate) shard: Option<u32>,
+    pub(crate) shard: Option<ShardId>,
     pub(crate) quorum: Option<QuorumSettings>,
     pub(crate) elections: Option<ElectionSettings>,
     /// Set if the faults follow a script.
@@ -277,7 +278,7 @@ impl Settings {
         Self {
             groups,
             shape: Shape::Mesh,
-            shard: Some(0),
+            shard: Some(ShardId(0)),
             quorum: quorum.quorum.filter(|_| is_quorum),
             has_hub: false,
             forms_first: true,

@@ -4,9 +4,9 @@ use super::*;
 use tandem_merge::OriginIndex;
 
 const CLUSTER: u32 = 0x1234_5678;
-const INTENT: MoveStep = MoveStep::Intent { to: 7 };
+const INTENT: MoveStep = MoveStep::Intent { to: ShardId(7) };
 const LEAVE: MoveStep = MoveStep::Leave {
-    to: 7,
+    to: ShardId(7),
     masters: NonZeroU32::new(2).unwrap(),
 };
 const CLOSED: MoveStep = MoveStep::Closed {

@@ -4,6 +4,7 @@ use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Server, Story};
+use tandem_proto::ShardId;
 
 use super::writers::{Numbers, Routed};
 use super::{Cluster, PARTITIONS, add_user, key_of, load_library, wait_for_user};
@@ -17,8 +18,8 @@ impl Cluster {
         let now_ms = moment().as_millisecond() as u64;
         wait_for("the archive to reach the present", TIMEOUT, || {
             // Without a write, the next chunk can be half a minute away.
-            Routed::new(self.at(0)).ask(&["SET", "tick", "1", "PX", "1"])?;
-            let period = self.at(0).status()?.archive.unwrap_or_default();
+            Routed::new(self.at(ShardId(0))).ask(&["SET", "tick", "1", "PX", "1"])?;
+            let period = self.at(ShardId(0)).status()?.archive.unwrap_or_default();
             Ok((period.earliest_ms > 0 && period.latest_ms > now_ms).then_some(()))
         })
     }
@@ -29,22 +30,22 @@ impl Cluster {
 fn a_gap_in_a_later_shard_leaves_an_earlier_moment_restorable() -> Result<()> {
     let _story = Story::begin();
     let mut cluster = Cluster::prepare(&["1", "2"], PARTITIONS)?;
-    cluster.map.partitions[1].shard = 0;
-    cluster.map.partitions[3].shard = 0;
-    let second = cluster.map.shards.remove(&1).context("no shard")?;
+    cluster.map.partitions[1].shard = ShardId(0);
+    cluster.map.partitions[3].shard = ShardId(0);
+    let second = cluster.map.shards.remove(&ShardId(1)).context("no shard")?;
     cluster.publish()?;
     let store = Store::new()?;
     let key = key_of(0);
-    cluster.at(0).ask::<()>(&["SET", &key, "wanted"])?;
-    let archiver = store.archive(cluster.at(0))?;
+    cluster.at(ShardId(0)).ask::<()>(&["SET", &key, "wanted"])?;
+    let archiver = store.archive(cluster.at(ShardId(0)))?;
     cluster.wait_for_archive()?;
     let until = moment();
     cluster.wait_for_archive()?;
     let earlier = store.chunks()?;
 
-    cluster.map.shards.insert(1, second);
-    cluster.relocate(0, 1)?;
-    cluster.at(1).ask::<()>(&["SET", &key, "later"])?;
+    cluster.map.shards.insert(ShardId(1), second);
+    cluster.relocate(0, ShardId(1))?;
+    cluster.at(ShardId(1)).ask::<()>(&["SET", &key, "later"])?;
     cluster.wait_for_archive()?;
     let mut lost = store.chunks()?;
     lost.retain(|path| !earlier.contains(path));
@@ -63,17 +64,17 @@ fn a_gap_in_a_later_shard_leaves_an_earlier_moment_restorable() -> Result<()> {
 fn a_flushall_is_undone_across_a_resharding() -> Result<()> {
     let _story = Story::begin();
     let mut cluster = Cluster::prepare(&["1", "2", "3"], PARTITIONS)?;
-    let third = cluster.map.shards.remove(&2).context("no shard")?;
-    cluster.map.partitions[2].shard = 0;
+    let third = cluster.map.shards.remove(&ShardId(2)).context("no shard")?;
+    cluster.map.partitions[2].shard = ShardId(0);
     cluster.publish()?;
-    let (store, numbers, first) = (Store::new()?, Numbers::default(), cluster.at(0));
+    let (store, numbers, first) = (Store::new()?, Numbers::default(), cluster.at(ShardId(0)));
     let _archiver = numbers.write_during(first, || {
-        let archiver = store.archive(cluster.at(1))?;
+        let archiver = store.archive(cluster.at(ShardId(1)))?;
         cluster.wait_for_archive()?;
-        load_library(cluster.at(1), "library")?;
+        load_library(cluster.at(ShardId(1)), "library")?;
         add_user(&cluster)?;
-        cluster.map.shards.insert(2, third);
-        for (partition, to) in [(2, 2), (1, 2)] {
+        cluster.map.shards.insert(ShardId(2), third);
+        for (partition, to) in [(2, ShardId(2)), (1, ShardId(2))] {
             cluster.relocate(partition, to)?;
             numbers.wait_for_more()?;
         }
@@ -82,14 +83,14 @@ fn a_flushall_is_undone_across_a_resharding() -> Result<()> {
         // Only the old shard has the log from before this move, so it waits for the archiver.
         drop(archiver);
         numbers.wait_for_more()?;
-        cluster.relocate(0, 1)?;
+        cluster.relocate(0, ShardId(1))?;
         for _ in 0..8 {
             numbers.wait_for_more()?;
         }
-        ensure!(cluster.leftovers(0)? == 1);
+        ensure!(cluster.leftovers(ShardId(0))? == 1);
         let archiver = store.archive(first)?;
         wait_for("the removal", TIMEOUT, || {
-            Ok((cluster.leftovers(0)? == 0).then_some(()))
+            Ok((cluster.leftovers(ShardId(0))? == 0).then_some(()))
         })?;
         Ok(archiver)
     })?;
@@ -104,7 +105,7 @@ fn a_flushall_is_undone_across_a_resharding() -> Result<()> {
         .servers
         .iter()
         .try_for_each(|it| ask::<()>(it.instance(), "FLUSHALL"))?;
-    cluster.relocate(3, 1)?;
+    cluster.relocate(3, ShardId(1))?;
     cluster.wait_for_archive()?;
     let listed = store.run(first, &format!("log --from {before}"))?;
     let flush = listed
@@ -122,7 +123,7 @@ fn a_flushall_is_undone_across_a_resharding() -> Result<()> {
         Cluster::start(&["21", "22"], 3)?,
     );
     let plain = Server::start(&[("server-id", "9")])?;
-    for at in [same.at(0), fewer.at(0), plain.instance()] {
+    for at in [same.at(ShardId(0)), fewer.at(ShardId(0)), plain.instance()] {
         store.run(at, &format!("restore --until {until}"))?;
         numbers.check(at)?;
         ask::<()>(at, "FCALL library 0")?;

@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ports::LINK_OFFSET;
 use tandem_e2e::story::{Instance, Proxy, Server, Story};
+use tandem_proto::ShardId;
 
 use super::writers::{Numbers, Routed};
 use super::{Cluster, PARTITIONS, load_library};
@@ -20,7 +21,7 @@ fn a_single_master_grows_into_three_shards_under_load() -> Result<()> {
         Server::start(&[])?,
         Cluster::start(&["11", "12", "13"], PARTITIONS)?,
     );
-    let (from, to, numbers) = (old.instance(), cluster.at(0), Numbers::default());
+    let (from, to, numbers) = (old.instance(), cluster.at(ShardId(0)), Numbers::default());
     let replica = replica_of(old.port(), &[])?;
     streams_from_primary(&replica)?;
     load_library(from, "library")?;
@@ -97,10 +98,13 @@ fn a_cut_over_brings_scripts_and_the_settings_that_the_cluster_has_not_chosen() 
     for server in &cluster.servers {
         ask::<()>(server.instance(), "CONFIG SET slowlog-max-len 6")?;
     }
-    let second = cluster.at(1).address();
+    let second = cluster.at(ShardId(1)).address();
     let options = format!("--hand-over --keep-settings lua-time-limit --redirect-to {second}");
-    succeeds(cluster.at(0), &format!("copy {} {options}", from.address()))?;
-    from.refuses(&["GET", "k"], &format!(":{}", cluster.at(1).port))?;
+    succeeds(
+        cluster.at(ShardId(0)),
+        &format!("copy {} {options}", from.address()),
+    )?;
+    from.refuses(&["GET", "k"], &format!(":{}", cluster.at(ShardId(1)).port))?;
     for server in &cluster.servers {
         let at = server.instance();
         ensure!(at.ask::<u64>(&["EVALSHA", &digest, "0"])? == 7);
@@ -123,7 +127,7 @@ fn a_cut_over_needs_an_unbroken_pause_and_one_database() -> Result<()> {
     ask::<()>(from, "SET other 1")?;
     ask::<()>(from, "MOVE other 3")?;
     fails(
-        cluster.at(0),
+        cluster.at(ShardId(0)),
         &format!("copy {} --hand-over", from.address()),
         "only database 0",
     )?;
@@ -168,7 +172,7 @@ fn large_keys_of_all_types_are_handed_over_while_they_change() -> Result<()> {
     let old = Server::start(&[])?;
     let cluster = Cluster::start(&["11"], PARTITIONS)?;
     let from = old.instance();
-    let to = cluster.at(0);
+    let to = cluster.at(ShardId(0));
     ask::<()>(from, "JSON.SET json $ []")?;
     ask::<()>(from, "BF.RESERVE bloom 0.01 100000")?;
     ask::<()>(from, "XGROUP CREATE stream g 0 MKSTREAM")?;

@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Story, ports};
+use tandem_proto::ShardId;
 use tandem_proto::shards::{slot_of, slots_of};
 use tandem_support::reference::Redis;
 use tempfile::TempDir;
@@ -150,13 +151,13 @@ fn migrate_and_return(program: fn(&[&str]) -> Redis) -> Result<()> {
         Cluster::start(&["1", "2"], PARTITIONS)?,
         Numbers::default(),
     );
-    let (directory, shard) = (old.directory.path(), tandem.at(0));
+    let (directory, shard) = (old.directory.path(), tandem.at(ShardId(0)));
     Routed::new(old.at(0)).ask(&["XADD", "stream", "*", "f", "v"])?;
     let copying = numbers.write_during(old.at(0), || {
         // The node that the user names is the one that fails.
         let copying = Copying::start_in(directory, old.at(1), shard, &[])?;
         copying.wait_for(CAUGHT_UP)?;
-        tandem.relocate(0, 1)?;
+        tandem.relocate(0, ShardId(1))?;
         old.disturb(&numbers).map(|()| copying)
     })?;
     cut_over(copying, old.at(0), shard)?;
@@ -166,7 +167,7 @@ fn migrate_and_return(program: fn(&[&str]) -> Redis) -> Result<()> {
     let copying = numbers.write_during(shard, || {
         let copying = Copying::start_in(directory, shard, back.at(1), &[])?;
         copying.wait_for(CAUGHT_UP)?;
-        tandem.relocate(1, 0)?;
+        tandem.relocate(1, ShardId(0))?;
         tandem.servers[1].restart()?;
         back.disturb(&numbers).map(|()| copying)
     })?;
@@ -181,8 +182,11 @@ fn migrate_and_return(program: fn(&[&str]) -> Redis) -> Result<()> {
             back.directory.path().display()
         );
     }
-    succeeds(shard, &format!("{command} --port {}", last.at(0).port))?;
-    numbers.check(last.at(0))
+    succeeds(
+        shard,
+        &format!("{command} --port {}", last.at(ShardId(0)).port),
+    )?;
+    numbers.check(last.at(ShardId(0)))
 }
 
 #[test]
@@ -211,7 +215,7 @@ fn a_copy_does_not_end_while_a_slot_is_migrating() -> Result<()> {
         let started = Copying::start_in(
             old.directory.path(),
             old.at(0),
-            tandem.at(0),
+            tandem.at(ShardId(0)),
             &["--no-follow"],
         )?;
         copying

@@ -37,7 +37,7 @@ async fn the_runtimes_of_a_cluster_and_of_its_shard_follow_the_mandate() {
         watch::Sender::default(),
         Announcer::channel().0,
     );
-    let mut shard: SingleMaster = from_json(&cluster.shard(0, None)).unwrap();
+    let mut shard: SingleMaster = from_json(&cluster.shard(ShardId(0), None)).unwrap();
     shard.metadata.uid = Some("v".into());
     let desired = Desired::read(&shard, "image").unwrap();
     let of_shard = KubernetesRuntime::new(world, desired, Arc::default(), Arc::default());

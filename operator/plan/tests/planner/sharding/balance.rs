@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use tandem_api::sharded_cluster::Balance;
 use tandem_api::{Condition, ConditionStatus};
 use tandem_plan::sharding::{is_ready, plan, status};
+use tandem_proto::ShardId;
 
 use super::settled;
 use super::world::World;
@@ -24,7 +25,7 @@ fn with_stuck_move() -> World {
     while world.moves() == 0 {
         world.round();
     }
-    (world.shard(1).is_down, world.mishap) = (true, 0.0);
+    (world.shard(ShardId(1)).is_down, world.mishap) = (true, 0.0);
     world
 }
 
@@ -43,7 +44,7 @@ fn a_stuck_move_is_cancelled_by_undoing_the_change_or_by_turning_balancing_off()
             (status.moves.len(), status.moves_left, world.moves()),
             (0, 0, 0)
         );
-        (world.shard(1).is_down, world.wanted.balance) = (false, Balance::Partitions);
+        (world.shard(ShardId(1)).is_down, world.wanted.balance) = (false, Balance::Partitions);
         world.settle();
     }
 }
@@ -51,12 +52,12 @@ fn a_stuck_move_is_cancelled_by_undoing_the_change_or_by_turning_balancing_off()
 #[test]
 fn a_silent_shard_does_not_stop_the_moves_of_the_others() {
     let mut world = settled(4, 12);
-    (world.shard(0).is_down, world.wanted.shards) = (true, 3);
+    (world.shard(ShardId(0)).is_down, world.wanted.shards) = (true, 3);
     for _ in 0..20 {
         world.round();
     }
     assert_eq!(counts(&world), [3, 4, 4, 1]);
-    world.shard(0).is_down = false;
+    world.shard(ShardId(0)).is_down = false;
     world.settle();
 }
 
@@ -74,10 +75,15 @@ fn shards_are_balanced_by_size_or_load_and_then_stay_still() {
             world.settle();
             let map = world.stored.as_ref().unwrap();
             let of = |shard| map.owned_by(shard).map(|it| world.weights[it as usize]);
-            let heaviest = (0..shards).max_by_key(|it| of(*it).sum::<u64>()).unwrap();
+            let heaviest = ShardId::all(shards)
+                .max_by_key(|it| of(*it).sum::<u64>())
+                .unwrap();
             let (most, least) = (
                 of(heaviest).sum::<u64>(),
-                (0..shards).map(|it| of(it).sum::<u64>()).min().unwrap(),
+                ShardId::all(shards)
+                    .map(|it| of(it).sum::<u64>())
+                    .min()
+                    .unwrap(),
             );
             let allowed = (most / 5).max(of(heaviest).min().unwrap() * 3 / 2);
             assert!(most - least <= allowed, "seed {seed}: {most} and {least}");
@@ -93,7 +99,7 @@ fn ready_with(count: u32, reason: &str, is_writable: bool) -> (String, u32) {
     let mut world = settled(5, 10);
     let mut seen = world.exchange(&BTreeSet::new());
     for (number, shard) in &mut seen {
-        let is_well = *number < 5 - count;
+        let is_well = number.is_among(5 - count);
         shard.conditions = Vec::from(
             [("Ready", is_well), ("Writable", is_well || is_writable)].map(|(kind, holds)| {
                 Condition {

@@ -9,6 +9,7 @@ use serde_json::json;
 use tandem_api::ShardedCluster;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_plan::sharding::{SeenShard, SeenShards, Sharding, newcomers, plan, status};
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, Load, Map, Partition, ShardStatus};
 
 /// Validates a specification.
@@ -28,7 +29,7 @@ pub(super) struct Shard {
     pub(super) is_unexposed: bool,
     pub(super) assignment: Option<Assignment>,
     /// The partitions on its disks, each with the number and the target of the last move in its log.
-    copies: BTreeMap<u32, (u32, u32)>,
+    copies: BTreeMap<u32, (u32, ShardId)>,
     answers: Vec<ShardStatus>,
 }
 
@@ -37,14 +38,14 @@ impl Shard {
         Some(self.assignment.as_ref()?.map.partitions[partition as usize])
     }
 
-    fn serves(&self, own: u32, partition: u32) -> bool {
+    fn serves(&self, own: ShardId, partition: u32) -> bool {
         match (self.entry(partition), self.copies.get(&partition)) {
             (Some(entry), Some(&(number, to))) if number > entry.moves => to == own,
             (entry, _) => entry.is_some_and(|it| it.shard == own),
         }
     }
 
-    fn status(&self, own: u32) -> ShardStatus {
+    fn status(&self, own: ShardId) -> ShardStatus {
         let mut status = ShardStatus {
             assignment: self.assignment.clone(),
             ..ShardStatus::default()
@@ -68,7 +69,7 @@ impl Shard {
         status
     }
 
-    fn assign(&mut self, shard: u32, map: &Map) {
+    fn assign(&mut self, shard: ShardId, map: &Map) {
         if let Some(old) = &self.assignment {
             if old.map.epoch >= map.epoch {
                 return;
@@ -106,7 +107,7 @@ fn takes_back(new: &Partition, old: &Partition) -> bool {
 
 pub(super) struct World {
     pub(super) wanted: Sharding,
-    pub(super) shards: BTreeMap<u32, Shard>,
+    pub(super) shards: BTreeMap<ShardId, Shard>,
     pub(super) stored: Option<Map>,
     /// All maps that were ever stored.
     pub(super) history: Vec<Map>,
@@ -133,11 +134,11 @@ impl World {
         }
     }
 
-    pub(super) fn shard(&mut self, number: u32) -> &mut Shard {
+    pub(super) fn shard(&mut self, number: ShardId) -> &mut Shard {
         self.shards.entry(number).or_default()
     }
 
-    pub(super) fn exchange(&mut self, newcomers: &BTreeSet<u32>) -> SeenShards {
+    pub(super) fn exchange(&mut self, newcomers: &BTreeSet<ShardId>) -> SeenShards {
         let mut all = SeenShards::new();
         for (&number, shard) in self.shards.iter_mut().filter(|(_, it)| it.exists) {
             let seen: &mut SeenShard = all.entry(number).or_default();
@@ -208,7 +209,7 @@ impl World {
         status(&self.wanted, &plan, &seen, &[], 0)
     }
 
-    fn remove(&mut self, number: u32) {
+    fn remove(&mut self, number: ShardId) {
         let (count, keeps_volumes) = (self.wanted.partitions, self.rng.bool());
         let shard = self.shard(number);
         assert!(
@@ -227,7 +228,7 @@ impl World {
             .shards
             .iter()
             .filter(|(_, it)| it.exists && !it.is_down);
-        let running: Vec<u32> = running.map(|(number, _)| *number).collect();
+        let running: Vec<ShardId> = running.map(|(number, _)| *number).collect();
         for &to in &running {
             if self.rng.f32() < 3.0 * self.mishap {
                 continue;
@@ -291,8 +292,12 @@ impl World {
             },
         ) = (self.stored.as_ref().unwrap(), &self.wanted);
         let existing = self.shards.iter().filter(|(_, it)| it.exists);
-        assert!(existing.map(|(number, _)| *number).eq(0..*shards));
-        for shard in (0..*shards).filter(|_| self.weights.is_empty()) {
+        assert!(
+            existing
+                .map(|(number, _)| *number)
+                .eq(ShardId::all(*shards))
+        );
+        for shard in ShardId::all(*shards).filter(|_| self.weights.is_empty()) {
             let count = map.owned_by(shard).count() as u32;
             assert!(
                 (partitions / shards..=partitions.div_ceil(*shards)).contains(&count),

@@ -2,6 +2,7 @@
 
 use tandem_plan::Step;
 use tandem_plan::salvage::{EXPECTED_FOR_MS, Progress, Recipients, blocked_by_move, progress};
+use tandem_proto::ShardId;
 use tandem_proto::shards::{Assignment, Map, Partition, ShardStatus};
 
 use super::fixture::{edited_plan_of, plan_of, single_plan_of};
@@ -279,10 +280,10 @@ instances:
 
 #[test]
 fn a_salvage_keeps_the_writes_of_a_partition_that_has_moved() {
-    let assignment = |(shard, moves, to)| Assignment {
-        shard: 0,
+    let assignment = |(shard, moves, to): (_, _, Option<_>)| Assignment {
+        shard: ShardId(0),
         map: Map {
-            partitions: vec![Partition::new(shard, moves, to)],
+            partitions: vec![Partition::new(ShardId(shard), moves, to.map(ShardId))],
             ..Map::default()
         },
     };

@@ -3,6 +3,7 @@
 use super::moves::with_replica;
 use super::{Cluster, key_of, words};
 use crate::support::{Site, until};
+use tandem_proto::ShardId;
 use tandem_proto::shards::{ArrivalPhase, Partition};
 use tandem_store::Lsn;
 
@@ -13,7 +14,7 @@ fn a_cancelled_move_leaves_no_copy_and_can_be_ordered_again() {
     old.client().ok(&["SET", &key_of(0), "before"]);
     // The new shard copies the partition, but does not ask for it without its replica.
     replica.end();
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     until("it has a copy", || {
         new.database(0).last_record() > Lsn::ZERO
     });
@@ -21,22 +22,22 @@ fn a_cancelled_move_leaves_no_copy_and_can_be_ordered_again() {
     cluster.publish();
     replica.begin();
     until("the old shard refuses", || {
-        cluster.status(1).arrivals[&0]
+        cluster.status(ShardId(1)).arrivals[&0]
             .reason
             .ends_with("being cancelled")
     });
-    assert_eq!(cluster.status(0).kept, [0].into());
+    assert_eq!(cluster.status(ShardId(0)).kept, [0].into());
 
     cluster.map.partitions[0] = Partition {
         cancelled: 1,
-        ..Partition::new(0, 0, None)
+        ..Partition::new(ShardId(0), 0, None)
     };
     cluster.publish();
     old.client().ok(&["SET", &key_of(0), "after"]);
     until("the copies are gone", || {
-        cluster.status(1).leftovers.is_empty() && new.database(0).cells.keys() == 0
+        cluster.status(ShardId(1)).leftovers.is_empty() && new.database(0).cells.keys() == 0
     });
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     let cancelled = ["TANDEM", "SHARDS", "SIZE", "test", "0", "1"];
     old.client()
         .fails_saying(&cancelled, "does not order the move");
@@ -48,11 +49,11 @@ fn a_cancelled_move_leaves_no_copy_and_can_be_ordered_again() {
 fn a_partition_that_has_left_is_not_reported_as_kept() {
     let (old, new) = (Site::start(&words("1")), Site::start(&words("2")));
     let mut cluster = Cluster::new(&[&old, &new]);
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     cluster.await_phase(0, ArrivalPhase::Complete);
     cluster.map.partitions[0].is_cancelled = true;
     cluster.publish();
-    assert!(cluster.status(0).kept.is_empty());
+    assert!(cluster.status(ShardId(0)).kept.is_empty());
 
     // If the order is taken back all the same, the marks decide.
     let ordered = cluster.map.partitions[0];
@@ -62,7 +63,10 @@ fn a_partition_that_has_left_is_not_reported_as_kept() {
         ..ordered
     };
     cluster.publish();
-    assert_eq!(cluster.status(0).departures, [(0, 1)].into());
+    assert_eq!(
+        cluster.status(ShardId(0)).departures,
+        [(0, ShardId(1))].into()
+    );
     new.client().ok(&["SET", &key_of(0), "v"]);
-    cluster.relocate(0, 1);
+    cluster.relocate(0, ShardId(1));
 }

@@ -4,6 +4,7 @@ use super::commands::{moved, replica_of, two_shards};
 use super::{key_of, keys_of};
 use crate::support::{Client, Site};
 use std::net::TcpListener;
+use tandem_proto::ShardId;
 use tandem_proto::shards::slot_of;
 
 #[test]
@@ -14,13 +15,13 @@ fn a_transaction_fails_if_its_partition_or_a_watched_one_has_left() {
     queued.expect(&[("MULTI", "OK"), (&format!("SET {key} 1"), "QUEUED")]);
     away.ok(&["WATCH", &key]);
     back.ok(&["WATCH", &key]);
-    cluster.relocate(0, 1);
+    cluster.relocate(0, ShardId(1));
     queued.expect(&[
         ("EXEC", &moved(&key, &two)),
         ("EXEC", "ERR EXEC without MULTI"),
     ]);
     away.expect(&[("MULTI", "OK"), (&other, "QUEUED"), ("EXEC", "nil")]);
-    cluster.relocate(0, 0);
+    cluster.relocate(0, ShardId(0));
     back.expect(&[("MULTI", "OK"), (&other, "QUEUED"), ("EXEC", "nil")]);
     back.ok(&["WATCH", &key]);
     back.expect(&[("MULTI", "OK"), (&other, "QUEUED"), ("EXEC", "[OK]")]);
@@ -57,7 +58,7 @@ fn blocked_clients_and_subscribers_learn_that_their_partition_has_left() {
             ),
         ]);
     }
-    cluster.relocate(0, 1);
+    cluster.relocate(0, ShardId(1));
     assert_eq!(leaving.next_line(), moved(&key, &two));
     one.client().expect(&[
         (&format!("SPUBLISH {key} x"), &moved(&key, &two)),
@@ -87,7 +88,7 @@ fn a_copy_causes_no_events_and_a_departure_empties_caches() {
     assert_eq!(cache.text(&["GET", &key]), "1");
     listener.ok(&["CONFIG", "SET", "notify-keyspace-events", "EA"]);
     listener.line("PSUBSCRIBE *");
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     cluster.await_phase(0, tandem_proto::shards::ArrivalPhase::Complete);
     assert_eq!(cache.next_line(), "[invalidate nil]");
     two.client().ok(&["SET", &own, "1"]);
@@ -109,7 +110,7 @@ fn wait_does_not_depend_on_a_partition_that_has_left() {
     for key in keys_of(0).take(3) {
         client.ok(&["SET", &key, "1"]);
     }
-    for shard in [1, 0] {
+    for shard in [ShardId(1), ShardId(0)] {
         cluster.relocate(0, shard);
         client.ok(&["SET", &key_of(2), "1"]);
         assert_eq!(client.integer(&["WAIT", "1", "10000"]), 1);
@@ -128,7 +129,7 @@ fn migrate_keeps_a_key_whose_partition_leaves_meanwhile() {
     assert_eq!(target.next_line(), "[SELECT 0]");
     target.send(b"+OK\r\n");
     target.reply();
-    cluster.relocate(0, 1);
+    cluster.relocate(0, ShardId(1));
     target.send(b"+OK\r\n");
     let refusal = client.next_line();
     assert!(refusal.starts_with("ERR the slot has moved"), "{refusal}");

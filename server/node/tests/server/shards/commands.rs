@@ -3,9 +3,9 @@
 use super::{Cluster, SHARD, address, key_of, keys_of, words};
 use crate::support::{Client, Site};
 use std::collections::BTreeSet;
-use tandem_proto::Address;
 use tandem_proto::shards::slot_of;
 use tandem_proto::value::Value;
+use tandem_proto::{Address, ShardId};
 use tandem_support::reference::Redis;
 
 /// Starts two shards. The first one has the partitions 0 and 2.
@@ -61,9 +61,9 @@ fn eval(client: &mut Client, script: &str, keys: &[&str], more: &[&str]) -> Stri
 fn a_shard_describes_the_cluster_with_stable_ids() {
     let (mut cluster, [mut one, two]) = two_shards();
     let (host, port) = ("shop-0-ro.svc".to_owned(), 6379);
-    cluster.map.shards.get_mut(&0).unwrap().replicas = Some(Address { host, port });
+    cluster.map.shards.get_mut(&ShardId(0)).unwrap().replicas = Some(Address { host, port });
     cluster.publish();
-    cluster.relocate(1, 0);
+    cluster.relocate(1, ShardId(0));
     let replica = replica_of(&one);
     let ids = |sites: [&Site; 3]| sites.map(|it| it.client().text(&["CLUSTER", "MYID"]));
     let [a, b, r] = ids([&one, &two, &replica]);
@@ -146,7 +146,7 @@ fn commands_on_all_keys_cover_the_served_partitions_only() {
         }
     }
     // The first shard keeps its copy of partition 2 until the map says that the move is complete.
-    cluster.order(2, 1);
+    cluster.order(2, ShardId(1));
     cluster.await_phase(2, tandem_proto::shards::ArrivalPhase::Complete);
     let ([mut old, mut new], all) = (sites.each_ref().map(Site::client), Vec::from_iter(all));
     let count = format!("CLUSTER COUNTKEYSINSLOT {}", slot_of(key_of(2).as_bytes()));
@@ -258,7 +258,7 @@ fn a_replica_redirects_all_but_the_reads_of_a_readonly_connection() {
     let mut cluster = Cluster::new(&[&primary]);
     primary.client().ok(&["SET", "a", "1"]);
     let replica = replica_of(&primary);
-    cluster.map.shards.get_mut(&0).unwrap().replicas = Some(address(replica.port));
+    cluster.map.shards.get_mut(&ShardId(0)).unwrap().replicas = Some(address(replica.port));
     cluster.publish();
     crate::support::converged(&primary, &replica);
     let (mut client, moved) = (replica.client(), moved("a", &primary));
@@ -345,7 +345,7 @@ fn a_scan_misses_a_partition_that_moves_to_a_shard_that_it_has_passed() {
     }
     let [mut first, mut second] = sites.each_ref().map(Site::client);
     let mut found = scan(|args| first.call(args));
-    cluster.relocate(3, 0);
+    cluster.relocate(3, ShardId(0));
     found.extend(scan(|args| second.call(args)));
     found.sort();
     keys[..3].sort();

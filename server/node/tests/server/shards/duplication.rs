@@ -5,6 +5,7 @@ use crate::rw;
 use crate::support::{Client, Site, converged, free_port, pair, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tandem_proto::ShardId;
 use tandem_proto::shards::Shard;
 use tandem_proto::status::duplication::{DuplicationStatus, Phase};
 use tandem_proto::value::Value;
@@ -117,12 +118,12 @@ fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
         failures_before = traffic().map(|it| it.failures);
         let added = east.add_shard(&e2);
         east.relocate(1, added);
-        west.relocate(1, 0);
-        east.order(0, 1);
-        west.order(0, 2);
+        west.relocate(1, ShardId(0));
+        east.order(0, ShardId(1));
+        west.order(0, ShardId(2));
         east.complete(0);
         west.complete(0);
-        east.relocate(1, 0);
+        east.relocate(1, ShardId(0));
     };
     during(moves, || {
         for (key, client) in &mut clients {
@@ -179,7 +180,10 @@ fn one_cluster_writes_at_a_time_through_switchovers_and_moves() {
     let (mut clients, mut count) = ([e0.port, w0.port].map(Follower::new), 0);
     let changes = || {
         let number = east.add_shard(&added);
-        for (writer, gateway, to) in [("west", &w0, (number, 0)), ("east", &e0, (1, 1))] {
+        for (writer, gateway, to) in [
+            ("west", &w0, (number, ShardId(0))),
+            ("east", &e0, (ShardId(1), ShardId(1))),
+        ] {
             east.order(1, to.0);
             west.order(1, to.1);
             for_all(&e0, "WRITER", &[writer]);
@@ -217,15 +221,15 @@ fn a_new_shard_gets_no_partition_before_it_has_the_duplications() {
         primary: address(e2.port),
         replicas: None,
     };
-    east.map.shards.insert(2, shard);
-    east.map.partitions[1].to = Some(2);
+    east.map.shards.insert(ShardId(2), shard);
+    east.map.partitions[1].to = Some(ShardId(2));
     east.map.epoch += 1;
     assert_eq!(
-        [1, 2].map(|it| east.send(it).as_str() == Some("OK")),
+        [1, 2].map(|it| east.send(ShardId(it)).as_str() == Some("OK")),
         [true; 2]
     );
     until("the move waits", || {
-        east.status(2).arrivals[&1]
+        east.status(ShardId(2)).arrivals[&1]
             .reason
             .contains("the duplications")
     });

@@ -4,6 +4,7 @@ use super::duplication::{KEY, await_value, dialled, for_all};
 use super::{Cluster, PARTITIONS, address, key_of, words};
 use crate::encrypted::Certificates;
 use crate::support::{Site, until};
+use tandem_proto::ShardId;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{ArrivalPhase, Assignment, Map, Partition, Shard, ShardStatus};
 
@@ -42,29 +43,29 @@ fn a_partition_moves_and_is_duplicated_between_shards_that_speak_only_tls() {
     let mut map = Map {
         id: "test".to_owned(),
         epoch: 0,
-        shards: (0..).zip(shards).collect(),
+        shards: (0..).map(ShardId).zip(shards).collect(),
         partitions: vec![Partition::default(); PARTITIONS as usize],
     };
     let mut publish = |shard, moves, to| {
         map.epoch += 1;
         map.partitions[0] = Partition::new(shard, moves, to);
-        for (shard, site) in (0..).zip([&old, &new]) {
+        for (shard, site) in (0..).map(ShardId).zip([&old, &new]) {
             let map = map.clone();
             let set = AdminCommand::Shards(ShardsCommand::Set(Assignment { shard, map }));
             assert_eq!(call(&certificates, site, &set.to_args()), "+OK");
         }
     };
     let (key, value) = (key_of(0), "x".repeat(200 << 10));
-    publish(0, 0, None);
+    publish(ShardId(0), 0, None);
     assert_eq!(call(&certificates, &old, &["SET", &key, &value]), "+OK");
 
-    publish(0, 0, Some(1));
+    publish(ShardId(0), 0, Some(ShardId(1)));
     until("the move is complete", || {
         let json = call(&certificates, &new, &["TANDEM", "SHARDS", "STATUS"]);
         let status: ShardStatus = serde_json::from_str(&json).expect("a status");
         status.arrivals[&0].phase == ArrivalPhase::Complete
     });
-    publish(1, 1, None);
+    publish(ShardId(1), 1, None);
     assert_eq!(
         call(&certificates, &old, &["GET", &key]),
         format!("-{}", super::commands::moved(&key, &new))

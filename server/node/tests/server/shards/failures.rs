@@ -9,6 +9,7 @@ use group::{Group, Kind};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use tandem_link::shards::Marks;
+use tandem_proto::ShardId;
 use tandem_proto::shards::{ArrivalPhase, Partition};
 use tandem_proto::value::Value;
 use tandem_sim::disk::Crash;
@@ -46,7 +47,7 @@ struct World {
 
 impl World {
     fn start(kind: Kind) -> Self {
-        let groups = [0, 1].map(|shard| Group::start(kind, shard));
+        let groups = [ShardId(0), ShardId(1)].map(|shard| Group::start(kind, shard));
         Self {
             cluster: Cluster::new(&groups.each_ref().map(Group::primary)),
             groups,
@@ -59,12 +60,12 @@ impl World {
     }
 
     /// Returns the old and the new shard of the next move.
-    fn route(&self) -> (u32, u32) {
-        (self.entry().shard, 1 - self.entry().shard)
+    fn route(&self) -> (ShardId, ShardId) {
+        (self.entry().shard, ShardId(1 - self.entry().shard.0))
     }
 
-    fn group(&self, shard: u32) -> &Group {
-        &self.groups[shard as usize]
+    fn group(&self, shard: ShardId) -> &Group {
+        &self.groups[shard.index()]
     }
 
     fn start_writers(&self) -> Writers {
@@ -72,7 +73,7 @@ impl World {
             let hosts = self.group(shard).hosts.iter();
             hosts.map(move |host| (shard, host.site.port))
         };
-        let writers = Writers::start(ports(0).chain(ports(1)));
+        let writers = Writers::start(ports(ShardId(0)).chain(ports(ShardId(1))));
         writers.await_write(self.entry().shard);
         writers
     }
@@ -80,7 +81,7 @@ impl World {
     /// Orders a move, and stops it in a phase.
     fn advance_to(&mut self, phase: Phase, writers: &Writers) {
         let (from, to) = self.route();
-        let (old, new) = (&self.groups[from as usize], &self.groups[to as usize]);
+        let (old, new) = (&self.groups[from.index()], &self.groups[to.index()]);
         match phase {
             Phase::Copying => {
                 // A shard asks for the partition only while all its instances are linked.
@@ -143,12 +144,12 @@ impl World {
     }
 
     /// Makes the primary of a shard fail. A quorum replaces it, and the other kinds wait for its restart.
-    fn strike(&mut self, shard: u32, how: Crash) {
-        let group = &mut self.groups[shard as usize];
+    fn strike(&mut self, shard: ShardId, how: Crash) {
+        let group = &mut self.groups[shard.index()];
         let port = group.primary().port;
         group.hosts[0].fail(how);
         self.groups.iter().for_each(Group::release);
-        let group = &mut self.groups[shard as usize];
+        let group = &mut self.groups[shard.index()];
         if group.kind == Kind::Quorum {
             group.promote();
         }
@@ -159,7 +160,7 @@ impl World {
     }
 
     /// Does what a Service does after a failover.
-    fn redirect(&mut self, shard: u32) {
+    fn redirect(&mut self, shard: ShardId) {
         let primary = address(self.group(shard).primary().port);
         let entry = self.cluster.map.shards.get_mut(&shard);
         entry.expect("a shard").primary = primary;
@@ -167,12 +168,12 @@ impl World {
     }
 
     /// Completes the move to a shard, and checks the writes.
-    fn finish(&mut self, to: u32, writers: &Writers) {
+    fn finish(&mut self, to: ShardId, writers: &Writers) {
         if self.entry().to.is_some() {
             self.record_move();
         }
         until("the old copy is gone", || {
-            self.cluster.status(1 - to).leftovers.is_empty()
+            self.cluster.status(ShardId(1 - to.0)).leftovers.is_empty()
         });
         writers.await_write(to);
         writers.assert_one_writer(to);
@@ -265,13 +266,13 @@ fn a_move_between_pairs_survives_kills_of_a_master_on_either_side() {
 fn fail_over_without_leave(how: Crash) {
     let mut world = World::start(Kind::Async);
     let add = format!("SADD {} first", key_of(0));
-    let mut client = world.group(0).primary().client();
+    let mut client = world.group(ShardId(0)).primary().client();
     client.expect(&[(&add, "1"), ("WAITAOF 1 1 0", "[1 1]")]);
     world.acknowledged.insert("first".to_owned());
-    world.group(0).hosts[1].gate.hold_writes(FILES);
+    world.group(ShardId(0)).hosts[1].gate.hold_writes(FILES);
     // The primary syncs the mark at once. This stands for a power failure just before that.
-    world.group(0).hosts[0].disk.lie(true);
-    world.cluster.order(0, 1);
+    world.group(ShardId(0)).hosts[0].disk.lie(true);
+    world.cluster.order(0, ShardId(1));
     world.cluster.await_phase(0, ArrivalPhase::Switching);
 
     let old = &mut world.groups[0];
@@ -282,11 +283,11 @@ fn fail_over_without_leave(how: Crash) {
     old.promote();
     // The new primary serves the partition, although the new shard has the mark.
     let writers = world.start_writers();
-    world.redirect(0);
+    world.redirect(ShardId(0));
     let old = &mut world.groups[0];
     old.hosts[1].begin();
     old.hosts[1].site.follow(old.primary());
-    world.finish(1, &writers);
+    world.finish(ShardId(1), &writers);
     drop(writers);
     world.assert_converged();
 }
@@ -306,17 +307,17 @@ fn a_move_completes_after_the_old_shard_has_lost_its_leave_mark() {
 fn no_record_follows_the_closed_mark() {
     let mut world = World::start(Kind::Async);
     let expiring = keys_of(0).nth(1).unwrap();
-    let mut client = world.group(0).primary().client();
+    let mut client = world.group(ShardId(0)).primary().client();
     client.ok(&["SET", &expiring, "1", "PX", "1000"]);
     let writers = world.start_writers();
-    world.cluster.order(0, 1);
+    world.cluster.order(0, ShardId(1));
     world.cluster.await_phase(0, ArrivalPhase::Complete);
     let records = |site: &Site| {
         let database = site.database(0);
         let commit = database.commit();
         commit.history.vv.rows().map(|(_, it)| it.high).sum::<u64>()
     };
-    let closed = records(world.group(0).primary());
+    let closed = records(world.group(ShardId(0)).primary());
     let assert_closed = |site: &Site| {
         let database = site.database(0);
         assert!(database.append_heartbeat(0, false, &[]).is_err());
@@ -324,14 +325,14 @@ fn no_record_follows_the_closed_mark() {
         assert_ends_with_marks(site, 1);
         assert_eq!(records(site), closed);
     };
-    let new = world.group(1).primary();
+    let new = world.group(ShardId(1)).primary();
     until("the key has expired", || {
         new.client().integer(&["EXISTS", &expiring]) == 0
     });
-    assert_closed(world.group(0).primary());
+    assert_closed(world.group(ShardId(0)).primary());
 
-    world.strike(0, Crash::Process);
-    assert_closed(world.group(0).primary());
+    world.strike(ShardId(0), Crash::Process);
+    assert_closed(world.group(ShardId(0)).primary());
 
     let old = &mut world.groups[0];
     until("the replica has the marks", || {
@@ -340,6 +341,6 @@ fn no_record_follows_the_closed_mark() {
     old.hosts[0].fail(Crash::Process);
     old.promote();
     assert_closed(old.primary());
-    writers.await_write(1);
-    writers.assert_one_writer(1);
+    writers.await_write(ShardId(1));
+    writers.assert_one_writer(ShardId(1));
 }

@@ -4,6 +4,7 @@ use super::moves::with_replica;
 use super::{Cluster, key_of, keys_of, words};
 use crate::gate::Gate;
 use crate::support::{Site, until, wait_for_replica};
+use tandem_proto::ShardId;
 use tandem_proto::shards::ArrivalPhase;
 use tandem_store::Lsn;
 use tandem_store::resync::SPARE_BYTES;
@@ -94,9 +95,9 @@ fn a_partition_stays_until_the_new_shard_has_room_for_it() {
         client.ok(&[b"SET", key.as_bytes(), &value]);
     }
     gate.report_free(SPARE_BYTES + (1 << 20));
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     until("the move waits", || {
-        let arrival = &cluster.status(1).arrivals[&0];
+        let arrival = &cluster.status(ShardId(1)).arrivals[&0];
         assert_eq!(arrival.phase, ArrivalPhase::Copying);
         arrival.reason.ends_with("enlarge its volumes")
     });
@@ -143,10 +144,12 @@ fn a_partition_stays_while_it_would_exceed_maxdata_or_the_volume_of_a_replica() 
             .all(|site| site.number("memory", "used_data") >= 2 << 20)
     });
     gate.report_free(SPARE_BYTES + (1 << 20));
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     let waits_for = |text: &str| {
         until(text, || {
-            cluster.status(1).arrivals[&0].reason.contains(text)
+            cluster.status(ShardId(1)).arrivals[&0]
+                .reason
+                .contains(text)
         });
     };
     waits_for("raise `maxdata`");

@@ -2,6 +2,7 @@
 
 use super::{Cluster, SHARD, address, key_of, words};
 use crate::support::{Site, until};
+use tandem_proto::ShardId;
 
 #[test]
 fn late_writes_to_a_moved_partition_are_set_aside_and_reported() {
@@ -25,8 +26,13 @@ fn late_writes_to_a_moved_partition_are_set_aside_and_reported() {
     successor
         .client()
         .expect(&[("REPLICAOF NO ONE", "OK"), ("TANDEM INSTANCES", "OK")]);
-    cluster.map.shards.get_mut(&0).expect("a shard").primary = address(successor.port);
-    cluster.relocate(0, 1);
+    cluster
+        .map
+        .shards
+        .get_mut(&ShardId(0))
+        .expect("a shard")
+        .primary = address(successor.port);
+    cluster.relocate(0, ShardId(1));
     assert_eq!(successor.status().writes_set_aside_ms, None);
 
     failed.begin();
@@ -35,7 +41,7 @@ fn late_writes_to_a_moved_partition_are_set_aside_and_reported() {
         failed.status().writes_set_aside_ms.is_some()
     });
     until("the old copy is gone", || {
-        cluster.status(0).leftovers.is_empty()
+        cluster.status(ShardId(0)).leftovers.is_empty()
     });
     let text = crate::quorum::set_aside(&failed);
     assert!(text.contains(&format!("\"{key}\" set \"late\"")), "{text}");

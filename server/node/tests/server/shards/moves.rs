@@ -7,6 +7,7 @@ use crate::support::{Site, converged, pair, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tandem_link::quorum::LEASE_MS;
+use tandem_proto::ShardId;
 use tandem_proto::shards::{ArrivalPhase, Partition};
 use tandem_proto::status::LinkState;
 use tandem_proto::value::Value;
@@ -78,13 +79,13 @@ fn under_load(port: u16, change: impl FnOnce()) {
 fn travel(home: &[Site], away: &[Site]) {
     let mut cluster = Cluster::new(&[&home[0], &away[0]]);
     under_load(home[0].port, || {
-        cluster.relocate(0, 1);
-        cluster.relocate(0, 0);
+        cluster.relocate(0, ShardId(1));
+        cluster.relocate(0, ShardId(0));
     });
     outgrow_log(&home[0], 0);
     under_load(home[0].port, || {
-        cluster.relocate(0, 1);
-        cluster.relocate(0, 0);
+        cluster.relocate(0, ShardId(1));
+        cluster.relocate(0, ShardId(0));
     });
     let last = keys_of(0).nth(100).expect("a key");
     assert_eq!(home[0].client().integer(&["STRLEN", &last]), 16 << 10);
@@ -122,7 +123,7 @@ fn a_quorum_serves_its_partitions_while_its_replicas_wait_for_a_new_one() {
     let mut cluster = Cluster::new(&[&old, &new[0]]);
     outgrow_log(&old, 0);
     let held = new[0].hold("full-resync");
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     for replica in &new[1..] {
         until("the replica waits for the partition", || {
             let links = replica.status().links;
@@ -154,7 +155,7 @@ fn a_partition_that_has_left_is_refused_with_the_old_map_after_a_restart_and_a_f
     let ([mut primary, mut replica], mut other) = (with_replica("1"), Site::start(&words("2")));
     let (mut cluster, key) = (Cluster::new(&[&primary, &other]), key_of(0));
     primary.client().ok(&["SET", &key, "kept"]);
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     cluster.await_phase(0, ArrivalPhase::Complete);
     primary.restart();
     assert_eq!(
@@ -182,9 +183,9 @@ fn a_move_waits_for_a_replica_that_could_be_promoted_without_knowing_of_it() {
     until("the replica is gone", || {
         primary.status().receivers.is_empty()
     });
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     until("the move waits", || {
-        cluster.status(1).arrivals[&0]
+        cluster.status(ShardId(1)).arrivals[&0]
             .reason
             .contains("waiting for the replica")
     });
@@ -203,15 +204,15 @@ fn a_voter_that_has_missed_a_move_drops_its_copy_and_votes_again() {
     let (mut cluster, key) = (Cluster::new(&[&primary, &other]), key_of(0));
     primary.client().ok(&["SET", &key, "1"]);
     converged(&primary, &third);
-    cluster.order(0, 1);
+    cluster.order(0, ShardId(1));
     cluster.await_phase(0, ArrivalPhase::Complete);
     third.end();
-    cluster.map.partitions[0] = Partition::new(1, 1, None);
+    cluster.map.partitions[0] = Partition::new(ShardId(1), 1, None);
     cluster.publish();
     until("the primary's copy is gone", || {
         primary.database(0).cells.keys() == 0
     });
-    assert!(cluster.status(0).leftovers.contains(&0));
+    assert!(cluster.status(ShardId(0)).leftovers.contains(&0));
     third.begin();
     until("its copy is gone", || third.database(0).cells.keys() == 0);
     drop(second);
@@ -227,12 +228,12 @@ fn a_shard_takes_only_maps_of_its_cluster_and_never_an_older_one() {
     one.client().fails_with(&["GET", &key], "CLUSTERDOWN");
     let mut cluster = Cluster::new(&[&one, &two]);
     let first = cluster.map.clone();
-    cluster.relocate(0, 1);
+    cluster.relocate(0, ShardId(1));
     let newest = std::mem::replace(&mut cluster.map, first);
-    cluster.send(0);
+    cluster.send(ShardId(0));
     assert_eq!(one.client().error(&["GET", &key]), moved(&key, &two));
 
-    let refusal = |cluster: &Cluster| format!("{:?}", cluster.send(0));
+    let refusal = |cluster: &Cluster| format!("{:?}", cluster.send(ShardId(0)));
     cluster.map.epoch = 99;
     assert!(refusal(&cluster).contains("takes back a move"));
     cluster.map.id = "other".to_owned();
@@ -240,7 +241,7 @@ fn a_shard_takes_only_maps_of_its_cluster_and_never_an_older_one() {
     cluster.map = newest;
     cluster.map.partitions.pop();
     assert!(refusal(&cluster).contains("set `databases`"));
-    cluster.map.shards.get_mut(&1).unwrap().primary = address(0);
+    cluster.map.shards.get_mut(&ShardId(1)).unwrap().primary = address(0);
     assert!(refusal(&cluster).contains("the address"));
 }
 
@@ -260,7 +261,9 @@ fn a_new_replica_of_a_shard_gets_a_full_resync_during_which_it_cannot_be_promote
 fn counters_and_expiries_of_the_old_shard_are_cleaned_up_in_the_new_one() {
     let (mut cluster, [one, two]) = two_shards();
     let [counter, expiring] = [0, 1].map(|at| keys_of(0).nth(at).unwrap());
-    for (count, (shard, site)) in (1..).zip([(1, &one), (0, &two), (1, &one)]) {
+    for (count, (shard, site)) in
+        (1..).zip([(ShardId(1), &one), (ShardId(0), &two), (ShardId(1), &one)])
+    {
         assert_eq!(site.client().integer(&["INCR", &counter]), count);
         site.client().ok(&["SET", &expiring, "1", "EX", "600"]);
         cluster.relocate(0, shard);

@@ -7,7 +7,7 @@ use crate::support::{Client, Site, until};
 use std::net::TcpListener;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{Announcement, Assignment, Directory, Health, Node, Roster, slot_of};
-use tandem_proto::{Contact, Contacts};
+use tandem_proto::{Contact, Contacts, ShardId};
 use tandem_support::ports;
 
 /// Returns a node with the hosts `NAME.internal` and `NAME.external`.
@@ -38,7 +38,7 @@ fn list(client: &mut Client, version: u64, rosters: [Vec<Node>; 2]) {
     let directory = Directory {
         cluster: "test".into(),
         version,
-        shards: (0..).zip(rosters.map(roster)).collect(),
+        shards: (0..).map(ShardId).zip(rosters.map(roster)).collect(),
     };
     client.ok(&AdminCommand::Shards(ShardsCommand::Directory(directory)).to_args());
 }
@@ -283,8 +283,8 @@ fn redirections_and_moves_follow_an_announcement_instead_of_the_directory_and_th
         shard.primary.port = silent.local_addr().expect("an address").port();
     }
     map.epoch += 1;
-    map.partitions[1].to = Some(0);
-    for (shard, site) in (0..).zip(&sites) {
+    map.partitions[1].to = Some(ShardId(0));
+    for (shard, site) in (0..).map(ShardId).zip(&sites) {
         let map = map.clone();
         let set = ShardsCommand::Set(Assignment { shard, map });
         site.client().ok(&AdminCommand::Shards(set).to_args());

@@ -3,6 +3,7 @@
 use super::{Cluster, Follower, PARTITIONS, keys_of, words};
 use crate::support::Site;
 use std::collections::BTreeSet;
+use tandem_proto::ShardId;
 use tandem_proto::shards::slot_of;
 
 /// Scans with these options, and calls `between` after each step.
@@ -37,7 +38,7 @@ fn a_scan_of_the_cluster_misses_no_key_while_partitions_move() {
     let mut moves = [None, Some((0, 1)), Some((1, 0)), None, Some((2, 1))].into_iter();
     let found = scan(&mut client, &["COUNT", "25"], || {
         if let Some((partition, to)) = moves.next().flatten() {
-            cluster.relocate(partition, to);
+            cluster.relocate(partition, ShardId(to));
         }
     });
     assert_eq!((found, moves.len()), (keys, 0));

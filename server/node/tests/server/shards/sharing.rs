@@ -4,6 +4,7 @@ use super::growth::{call_as, define};
 use super::moves::with_replica;
 use super::{Cluster, key_of, words};
 use crate::support::{Site, until};
+use tandem_proto::ShardId;
 
 fn await_everywhere(sites: &[&Site], line: &str, expected: &str) {
     for site in sites {
@@ -32,7 +33,7 @@ fn definitions_reach_all_instances_of_present_and_future_shards() {
         "9",
     ]);
     cluster.add_shard(&third);
-    cluster.relocate(0, 2);
+    cluster.relocate(0, ShardId(2));
     for round in 0..2 {
         let all = [&first, &second, &third, &replica];
         await_everywhere(&all, "ACL USERS", "[app default]");

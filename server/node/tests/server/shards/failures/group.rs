@@ -6,6 +6,7 @@ use crate::shards::{SHARD, words};
 use crate::support::{Site, pair_on, until, wait_for_replica};
 use std::sync::Arc;
 use tandem_instance::base::machine::Machine;
+use tandem_proto::ShardId;
 use tandem_sim::disk::{Crash, SimDisk};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,12 +72,12 @@ pub(super) struct Group {
 
 impl Group {
     /// Starts the shard with this number.
-    pub(super) fn start(kind: Kind, shard: u32) -> Self {
+    pub(super) fn start(kind: Kind, shard: ShardId) -> Self {
         let disks = [(); 3].map(|()| SimDisk::default());
         let gates = disks.clone().map(Gate::before);
         let machines = gates.each_ref().map(|gate| machine(gate, 0));
         let [first, second, _] = machines.clone();
-        let server_id = (10 + shard).to_string();
+        let server_id = (10 + shard.0).to_string();
         let sites: Vec<Site> = match kind {
             Kind::Quorum => group_on(&[IMPATIENT, &words(&server_id)].concat(), &machines).into(),
             Kind::Async => {

@@ -8,6 +8,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tandem_proto::ShardId;
 use tandem_proto::value::Value;
 use tandem_support::client::Client;
 
@@ -16,7 +17,7 @@ const PERIOD: Duration = Duration::from_millis(20);
 
 /// An acknowledged `SADD`.
 struct Write {
-    shard: u32,
+    shard: ShardId,
     member: String,
     sent: Instant,
     answered: Instant,
@@ -27,7 +28,7 @@ pub(super) struct Writers(Arc<Mutex<Vec<Write>>>);
 
 impl Writers {
     /// Starts a client for each of these shards and ports.
-    pub(super) fn start(instances: impl Iterator<Item = (u32, u16)>) -> Self {
+    pub(super) fn start(instances: impl Iterator<Item = (ShardId, u16)>) -> Self {
         static NEXT_MEMBER: AtomicU64 = AtomicU64::new(0);
         let writes = Arc::new(Mutex::new(Vec::new()));
         for (shard, port) in instances {
@@ -58,7 +59,7 @@ impl Writers {
     }
 
     /// Waits until a shard has acknowledged a write that was sent after this call.
-    pub(super) fn await_write(&self, shard: u32) {
+    pub(super) fn await_write(&self, shard: ShardId) {
         let begun = Instant::now();
         until(&format!("a write to shard {shard}"), || {
             let writes = self.0.lock();
@@ -67,7 +68,7 @@ impl Writers {
     }
 
     /// Asserts that the old shard took no write after the first one of the new shard, `to`.
-    pub(super) fn assert_one_writer(&self, to: u32) {
+    pub(super) fn assert_one_writer(&self, to: ShardId) {
         let writes = self.0.lock();
         let (new, old): (Vec<_>, Vec<_>) = writes.iter().partition(|it| it.shard == to);
         let last_old = old.iter().map(|it| it.sent).max();
