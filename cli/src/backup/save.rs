@@ -24,7 +24,7 @@ pub(super) async fn save(
     database: &DatabaseStatus,
     report: Option<&dyn Fn(f64)>,
 ) -> Result<()> {
-    let number = database.database;
+    let number = database.database.0;
     backup.keys += database.keys;
     backup
         .vectors

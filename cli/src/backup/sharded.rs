@@ -111,7 +111,7 @@ async fn save_partition(
     );
     let mut written = status.databases.iter();
     if let Some(database) =
-        written.find(|it| it.database == number && !it.version_vector.is_empty())
+        written.find(|it| it.database.0 == number && !it.version_vector.is_empty())
     {
         let report = |share| progress.set(f64::from(number) + share);
         return save(

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
+use tandem_proto::StoredDatabase;
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::shards::slots_of;
 use tandem_proto::status::DIGEST_SLICES;
@@ -54,6 +55,7 @@ impl SliceScan {
             return Ok(None);
         }
         let slot = *slots_of(database, partitions).start();
+        let database = StoredDatabase(database);
         let end = DIGEST_SLICES.min(self.slice + width);
         let mut used: Vec<usize> = (self.slice..end).collect();
         if width > 1 {
@@ -69,7 +71,7 @@ impl SliceScan {
         self.slice = end;
         self.width = (width * count / keys.len().max(1)).min(width * 2);
         if end == DIGEST_SLICES {
-            (self.partition, self.slice, self.width) = (database + 1, 0, 0);
+            (self.partition, self.slice, self.width) = (self.partition + 1, 0, 0);
         }
         Ok(Some(keys))
     }

@@ -11,7 +11,7 @@ use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, ShardStatus};
 use tandem_proto::status::{
     DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, ReceiverStatus, Role, VvRow,
 };
-use tandem_proto::{Epoch, InstanceId, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
 
 const PORT: u16 = 6379;
 /// Interval of the heartbeats on an idle link.
@@ -376,7 +376,7 @@ fn databases(topology: &Topology) -> Vec<DatabaseStatus> {
     newest.high += topology.written;
     let records: u64 = rows.iter().map(|row| row.high).sum();
     vec![DatabaseStatus {
-        database: 0,
+        database: StoredDatabase(0),
         selected_as: None,
         version_vector: rows,
         segment: 1,

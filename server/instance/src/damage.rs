@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_config::{BootRole, Config};
 use tandem_link::quorum::StandingFile;
+use tandem_proto::StoredDatabase;
 use tandem_store::SYSTEM;
 use tandem_store::database::{OpenReport, Repair};
 use tandem_store::disk::Disk;
@@ -22,7 +23,7 @@ pub struct Inspection {
     /// How to handle damage.
     pub repair: Repair,
     /// Databases whose files are all missing.
-    pub lost: Vec<u32>,
+    pub lost: Vec<StoredDatabase>,
 }
 
 /// Reads the identity and checks which databases exist.
@@ -90,7 +91,7 @@ pub fn inspect(
              it, start once with `--accept-damaged-data yes`",
             database.display()
         );
-        tracing::error!(database = number, "all files of a database are missing");
+        tracing::error!(database = number.0, "all files of a database are missing");
         lost.push(number);
     }
     Ok(Inspection { repair, lost })
@@ -107,12 +108,12 @@ fn as_newcomer(mut meta: Meta, repair: Repair) -> Meta {
     meta
 }
 
-fn database_directory(directory: &Path, number: u32) -> PathBuf {
+fn database_directory(directory: &Path, number: StoredDatabase) -> PathBuf {
     directory.join(format!("db{number}"))
 }
 
 fn holds_databases(config: &Config, disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
-    for number in (0..config.databases).chain([SYSTEM]) {
+    for number in StoredDatabase::all(config.databases).chain([SYSTEM]) {
         if !disk
             .list(&database_directory(directory, number))?
             .is_empty()
@@ -142,9 +143,9 @@ fn repair(config: &Config, meta: Option<&Meta>) -> Repair {
 }
 
 /// Logs the result of a database's recovery.
-pub fn log_recovery(database: u32, report: &OpenReport) {
+pub fn log_recovery(database: StoredDatabase, report: &OpenReport) {
     tracing::info!(
-        database,
+        database = database.0,
         replayed = report.replayed,
         torn_bytes = report.torn_bytes,
         "database recovered"
@@ -155,7 +156,7 @@ pub fn log_recovery(database: u32, report: &OpenReport) {
     for alike in report.corruptions.chunk_by(is_alike) {
         let corruption = &alike[0];
         tracing::error!(
-            database,
+            database = database.0,
             segment = corruption.position.segment,
             offset = corruption.position.offset,
             bytes = alike.iter().map(|one| one.bytes).sum::<u64>(),
@@ -165,21 +166,21 @@ pub fn log_recovery(database: u32, report: &OpenReport) {
     }
     if let Some(damage) = &report.damage {
         tracing::error!(
-            database,
+            database = database.0,
             damage = damage.as_str(),
             "a file was damaged: rebuilt the database from its log"
         );
     }
     if report.unknown_keys > 0 {
         tracing::error!(
-            database,
+            database = database.0,
             keys = report.unknown_keys,
             "recent writes need a damaged data file: read-only, and without their keys, until a repair from another instance"
         );
     }
     if report.given_up > 0 {
         tracing::error!(
-            database,
+            database = database.0,
             records = report.given_up,
             "continuing without lost records because of `accept-damaged-data`; remove that key"
         );

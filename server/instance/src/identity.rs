@@ -13,7 +13,7 @@ use tandem_link::neighbours::Neighbour;
 use tandem_link::role::Appointment;
 use tandem_merge::Origin;
 use tandem_proto::status::{Role, Route};
-use tandem_proto::{Epoch, InstanceId, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
 use tandem_store::checked_json;
 use tandem_store::disk::Disk;
 
@@ -145,10 +145,10 @@ pub struct Meta {
     pub clock: Option<StoredClock>,
     /// Existing databases. If all files of one are missing, it was lost.
     #[serde(default)]
-    pub databases: Vec<u32>,
+    pub databases: Vec<StoredDatabase>,
     /// Databases that were lost, and that no full resync has refilled yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub lost_databases: BTreeSet<u32>,
+    pub lost_databases: BTreeSet<StoredDatabase>,
     /// Whether a full resync has discarded data and is not complete. The instance cannot be
     /// promoted.
     pub unfinished_resync: bool,

@@ -10,7 +10,7 @@ use tandem_client::url::Url;
 use tandem_config::Secret;
 use tandem_link::Frontier;
 use tandem_lock::{Mutex, order};
-use tandem_proto::{InstanceId, ServerId};
+use tandem_proto::{InstanceId, ServerId, StoredDatabase};
 use tandem_store::{SYSTEM, Store, StoreError};
 use tokio_util::sync::CancellationToken;
 
@@ -76,7 +76,7 @@ pub struct Marker {
     /// The importer's records in each stored database at the end of the last snapshot. Databases are replicated
     /// separately, so another instance can receive the marker before them.
     #[serde(default)]
-    pub loaded: Vec<(u32, Frontier)>,
+    pub loaded: Vec<(StoredDatabase, Frontier)>,
 }
 
 impl Marker {
@@ -88,7 +88,7 @@ impl Marker {
                 "the import from {source} is incomplete; see import_state in INFO on the primary"
             ));
         }
-        let has = |(number, loaded): &(u32, Frontier)| {
+        let has = |(number, loaded): &(StoredDatabase, Frontier)| {
             let held = store.get(*number).map(|database| Frontier::of(database));
             held.unwrap_or_default().lacks(loaded) == 0
         };

@@ -6,6 +6,7 @@ use crate::identity::Filling;
 use crate::state::Instance;
 use std::io;
 use tandem_merge::VersionVector;
+use tandem_proto::StoredDatabase;
 use tandem_store::SYSTEM;
 use tandem_store::database::Repair;
 
@@ -22,7 +23,7 @@ impl Instance {
     }
 
     /// Stores which databases were missing at this start, or gives up all lost ones.
-    pub fn note_lost(&self, missing: &[u32], repair: Repair) -> anyhow::Result<()> {
+    pub fn note_lost(&self, missing: &[StoredDatabase], repair: Repair) -> anyhow::Result<()> {
         // A voter's promises and a shard's map cover all databases, so those are replaced together.
         let replaces_all = self.quorum.is_member() || self.shards.is_enabled();
         self.update(|meta| {
@@ -32,7 +33,7 @@ impl Instance {
                 lost.clear();
             } else {
                 lost.extend(missing);
-                lost.retain(|number| *number < self.store.count() || *number == SYSTEM);
+                lost.retain(|number| number.is_among(self.store.count()) || *number == SYSTEM);
                 meta.unfinished_resync |= replaces_all && !lost.is_empty();
             }
         })?;
@@ -46,20 +47,20 @@ impl Instance {
     }
 
     /// Notes that a full resync of a database is complete.
-    pub fn note_refilled(&self, number: u32) -> io::Result<()> {
+    pub fn note_refilled(&self, number: StoredDatabase) -> io::Result<()> {
         self.update(|meta| {
             meta.lost_databases.remove(&number);
         })
     }
 
     /// Returns the first lost database.
-    pub fn lost_database(&self) -> Option<u32> {
+    pub fn lost_database(&self) -> Option<StoredDatabase> {
         self.meta.read().lost_databases.first().copied()
     }
 }
 
 /// Counts the records in holes, and the later ones of the same origins.
-pub(crate) fn describe_holes(number: u32, vv: &VersionVector) -> String {
+pub(crate) fn describe_holes(number: StoredDatabase, vv: &VersionVector) -> String {
     let missing: u64 = vv.holes().map(|(_, first, last)| last - first + 1).sum();
     let from_first_hole: u64 = vv
         .rows()
@@ -81,7 +82,7 @@ mod tests {
         vv.set_row(OriginIndex(0), Row { high: 20, holes });
         vv.raise(OriginIndex(1), 50);
         assert_eq!(
-            describe_holes(0, &vv),
+            describe_holes(StoredDatabase(0), &vv),
             "database 0 has holes (records lost: 4, intact after them: 14)"
         );
     }

@@ -33,7 +33,7 @@ use tandem_link::shards::Shards;
 use tandem_lock::{Mutex, RwLock, RwLockUpgradableReadGuard, order};
 use tandem_merge::Concurrency;
 use tandem_merge::stamp::ms_of;
-use tandem_proto::{Epoch, InstanceId, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
 use tandem_store::reserve::Reserve;
 use tandem_store::{Database, Store, StoreError};
 
@@ -263,7 +263,7 @@ impl Instance {
     }
 
     /// Returns the server ids of all groups whose writes arrive in a database, in any cluster.
-    pub fn members_of(&self, database: u32) -> Vec<ServerId> {
+    pub fn members_of(&self, database: StoredDatabase) -> Vec<ServerId> {
         let remote = self.catalog.known().remote_members(database);
         let meta = self.meta.read();
         let own = (meta.members.is_empty() && !remote.is_empty()).then_some(meta.server_id);
@@ -285,7 +285,7 @@ impl Instance {
     }
 
     /// Whether a stored database, which a client has selected by this number, was swapped or has left for another shard.
-    pub fn has_moved(&self, selected: u32, stored: u32) -> bool {
+    pub fn has_moved(&self, selected: u32, stored: StoredDatabase) -> bool {
         if self.shards.is_enabled() {
             return !self.shards.serves(stored);
         }
@@ -445,7 +445,7 @@ impl Instance {
     /// Stores the state of the clock and which files exist, if that has changed. To be called once a second.
     pub fn persist_state(&self) -> io::Result<()> {
         let clock = self.clock.stored();
-        let databases: Vec<u32> = self.store.opened().map(|one| one.number).collect();
+        let databases: Vec<StoredDatabase> = self.store.opened().map(|one| one.number).collect();
         let has_promised = self.quorum.has_promised();
         let meta = self.meta.upgradable_read();
         let is_near = meta.clock.as_ref().is_some_and(|kept| kept.is_near(&clock));

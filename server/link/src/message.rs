@@ -36,6 +36,7 @@ use crate::freshness::Report;
 use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::{Origin, OriginIndex, SparseVector};
+use tandem_proto::StoredDatabase;
 use tandem_store::Lsn;
 
 /// Marks an unsolicited `Pong`, by which a receiver reports that a long frame is still arriving.
@@ -67,7 +68,7 @@ pub const STANDING: u64 = 6;
 pub const FORMAT: u32 = Version::CURRENT.format();
 
 /// Largest number of databases of a server, including the system database, which has the highest number.
-pub const DATABASES_MAX: usize = tandem_store::SYSTEM as usize + 1;
+pub const DATABASES_MAX: usize = tandem_store::SYSTEM.index() + 1;
 
 /// Highest sequences of some origins, by the sender's indexes.
 pub type Rows = Vec<(OriginIndex, u64)>;
@@ -76,7 +77,7 @@ pub type Rows = Vec<(OriginIndex, u64)>;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ack {
     /// Number of the database.
-    pub database: u32,
+    pub database: StoredDatabase,
     /// Rows of the receiver's version vector that have risen since its last ack.
     pub applied: Rows,
     /// LSN in the source's log up to which all records are applied.
@@ -104,7 +105,7 @@ pub enum Message<'a> {
     /// New entries of the sender's table of origins.
     Origins {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Index of the first new origin.
         first: u32,
         /// The origins.
@@ -113,7 +114,7 @@ pub enum Message<'a> {
     /// Records of the source's log, in log order.
     Records {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// LSN in the source's log after the last record.
         lsn: Lsn,
         /// [`PackedRecords`].
@@ -122,7 +123,7 @@ pub enum Message<'a> {
     /// Position of the source, for computing the lag and for acknowledging records that were filtered out.
     Head {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// LSN up to which the receiver has been sent all records that it lacks.
         lsn: Lsn,
         /// LSN after the source's last record.
@@ -136,7 +137,7 @@ pub enum Message<'a> {
     /// after them.
     Held {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// The complete frontier, not a difference.
         held: Frontier,
     },
@@ -163,24 +164,24 @@ pub enum Message<'a> {
     /// connection.
     FullQuery {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
     },
     /// Answer to `FullQuery`.
     FullBookmark {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Encoded by the store; empty if there is nothing to continue.
         bookmark: &'a [u8],
     },
     /// Continues the full resync at the bookmark, in place of `FullBegin`.
     FullResumed {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
     },
     /// Begins the full resync of a database.
     FullBegin {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Treatment of the receiver's existing state.
         mode: FullMode,
         /// Estimated size of the state.
@@ -191,28 +192,28 @@ pub enum Message<'a> {
     /// Digests of a later slice, for a receiver that [compares](Hello::compares).
     FullOutline {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Encoded by the store.
         outline: &'a [u8],
     },
     /// Answer to the oldest unanswered outline: what the receiver lacks of that slice.
     FullRequest {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Encoded by the store.
         request: &'a [u8],
     },
     /// Part of a slice that is too large for one frame. The last part comes as `FullSlice`.
     FullPart {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Bytes of the packed objects.
         packed: &'a [u8],
     },
     /// All objects with hashes in a range, as of one moment.
     FullSlice {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// First hash.
         first: u64,
         /// Last hash, inclusive.
@@ -225,7 +226,7 @@ pub enum Message<'a> {
     /// Ends the scan. The rest of the log since its start follows.
     FullEnd {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Version vector of the source at the end of the scan. The new state is complete when it
         /// reaches this vector.
         vv: SparseVector,
@@ -233,7 +234,7 @@ pub enum Message<'a> {
     /// Reports that the receiver has switched to the new state.
     FullDone {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Version vector of the new state, by the receiver's indexes.
         vv: SparseVector,
     },
@@ -241,7 +242,7 @@ pub enum Message<'a> {
     Publication {
         /// Number of the database in which it was published. It is delivered after the records
         /// written before it.
-        database: u32,
+        database: StoredDatabase,
         /// Run of the instance that published it.
         publisher: u64,
         /// Sequence number among the messages of that instance.
@@ -256,7 +257,7 @@ pub enum Message<'a> {
     /// Asks a receiver that [can be audited](Version::AUDITS) to compare some of its data.
     AuditQuestion {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Encoded by the store.
         question: &'a [u8],
     },
@@ -291,7 +292,7 @@ pub enum Message<'a> {
     /// Commit point of a leader.
     Committed {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// LSN in the leader's log.
         lsn: Lsn,
     },

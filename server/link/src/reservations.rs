@@ -18,7 +18,7 @@ mod tests;
 pub use frontier::{DurableFrontier, Frontier};
 
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::{InstanceId, ServerId};
+use tandem_proto::{InstanceId, ServerId, StoredDatabase};
 use tandem_store::Lsn;
 
 /// Owner of a reservation. Members are ordered before replicas.
@@ -55,11 +55,11 @@ pub const PRESENCE_MS: u64 = 4_000;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Reservation {
     /// Data that the owner holds durably, by database. A missing entry means no data.
-    frontiers: BTreeMap<u32, Frontier>,
+    frontiers: BTreeMap<StoredDatabase, Frontier>,
     /// Databases for which a full resync to the owner is in progress.
-    filling: BTreeSet<u32>,
+    filling: BTreeSet<StoredDatabase>,
     /// Reports of the owner's linked instances, by instance id and database.
-    reports: BTreeMap<(InstanceId, u32), Frontier>,
+    reports: BTreeMap<(InstanceId, StoredDatabase), Frontier>,
     /// Unix milliseconds since which the owner has no linked instance; `None` while it has one.
     away_since_ms: Option<u64>,
     /// Whether the reservation has exceeded a limit and keeps no log any more.
@@ -70,7 +70,7 @@ pub struct Reservation {
 
 impl Reservation {
     /// Returns the data that the owner holds durably in a database.
-    pub fn frontier(&self, database: u32) -> &Frontier {
+    pub fn frontier(&self, database: StoredDatabase) -> &Frontier {
         self.frontiers.get(&database).unwrap_or(Frontier::nothing())
     }
 
@@ -141,7 +141,7 @@ pub struct ReviewInput<'a> {
     /// purged.
     pub kept_bytes: &'a dyn Fn(&Reservation) -> Option<u64>,
     /// Returns what was purged from the log of each database.
-    pub bases: &'a dyn Fn() -> BTreeMap<u32, Frontier>,
+    pub bases: &'a dyn Fn() -> BTreeMap<StoredDatabase, Frontier>,
 }
 
 impl std::fmt::Debug for ReviewInput<'_> {
@@ -161,7 +161,7 @@ pub struct Reservations {
 
 /// Groups that were removed from the data set, by server id, with the contents of each database at that moment. An
 /// instance that holds these records has rejoined since.
-pub type Removed = BTreeMap<ServerId, BTreeMap<u32, Frontier>>;
+pub type Removed = BTreeMap<ServerId, BTreeMap<StoredDatabase, Frontier>>;
 
 impl Reservations {
     /// Returns all reservations with their owners.
@@ -175,7 +175,7 @@ impl Reservations {
         &mut self,
         owner: Owner,
         instance_id: &InstanceId,
-        starts: impl IntoIterator<Item = (u32, Start)>,
+        starts: impl IntoIterator<Item = (StoredDatabase, Start)>,
     ) {
         let one = self.by_owner.entry(owner).or_default();
         (one.away_since_ms, one.has_ended, one.is_announced) = (None, false, false);
@@ -214,7 +214,7 @@ impl Reservations {
         &mut self,
         owner: &Owner,
         instance_id: &InstanceId,
-        database: u32,
+        database: StoredDatabase,
         held: Frontier,
     ) {
         let Some(one) = self.by_owner.get_mut(owner).filter(|one| !one.has_ended) else {
@@ -289,7 +289,11 @@ impl Reservations {
     }
 
     /// Removes a group from the data set. No log is kept for it any more.
-    pub fn remove_member(&mut self, server_id: ServerId, frontiers: BTreeMap<u32, Frontier>) {
+    pub fn remove_member(
+        &mut self,
+        server_id: ServerId,
+        frontiers: BTreeMap<StoredDatabase, Frontier>,
+    ) {
         self.by_owner.remove(&Owner::Member(server_id));
         self.removed.insert(server_id, frontiers);
     }
@@ -333,7 +337,7 @@ impl Reservations {
     /// Returns the reservations to be announced and stored. They include this instance as `own`,
     /// because it may be a replica after a failover.
     #[must_use]
-    pub fn with_own(&self, own: Owner, frontiers: BTreeMap<u32, Frontier>) -> Self {
+    pub fn with_own(&self, own: Owner, frontiers: BTreeMap<StoredDatabase, Frontier>) -> Self {
         let mut by_owner = self.by_owner.clone();
         for one in by_owner.values_mut() {
             one.reports.clear();
@@ -356,7 +360,7 @@ impl Reservations {
     pub fn restore(
         mut written: Self,
         own: &Owner,
-        bases: &BTreeMap<u32, Frontier>,
+        bases: &BTreeMap<StoredDatabase, Frontier>,
         now_ms: u64,
     ) -> Self {
         written.by_owner.remove(own);
@@ -383,7 +387,7 @@ impl Reservations {
     /// this group.
     pub fn held_by_group(
         &self,
-        database: u32,
+        database: StoredDatabase,
         own: &Frontier,
         is_writer: bool,
         now_ms: u64,

@@ -27,8 +27,8 @@ use tandem_instance::base::random::random_u64;
 use tandem_instance::base::tasks::Tasks;
 use tandem_link::shards::{self, Layout, OnChange, discard};
 use tandem_merge::Origin;
-use tandem_proto::Address;
 use tandem_proto::shards::{ArrivalPhase, Move, ShardStatus};
+use tandem_proto::{Address, StoredDatabase};
 use tandem_replication::state::shared::Shared;
 use tandem_store::{Database, Place, StoreError};
 use tokio::task::block_in_place;
@@ -114,12 +114,12 @@ fn wanted_pulls(shared: &Shared, layout: &Layout) -> Vec<(Move, Address, Origin)
 
 /// Returns the time until the marks are read again.
 fn period(server: &Server, layout: &Layout) -> Duration {
-    let of_partition = |(number, place): (u32, Place)| match place {
+    let of_partition = |(number, place): (StoredDatabase, Place)| match place {
         Place::Leaving { .. } | Place::Due { .. } => SWITCH_PERIOD,
         Place::Arriving { .. } if server.arrivals.is_asked(number) => SWITCH_PERIOD,
         Place::Arriving { .. } => COPY_PERIOD,
         Place::Here { moves } => {
-            let entry = layout.assignment.map.partitions[number as usize];
+            let entry = layout.assignment.map.partitions[number.index()];
             let is_leaving = entry.to.is_some() && entry.moves == moves;
             if is_leaving { COPY_PERIOD } else { IDLE_PERIOD }
         }
@@ -164,7 +164,7 @@ fn set_late_writes_aside(shared: &Shared, database: &Database) -> Result<(), Sto
         return Ok(());
     };
     tracing::warn!(
-        partition = database.number,
+        partition = database.number.0,
         writes = aside.writes,
         file = %aside.file.display(),
         "the partition has moved, and its new shard may lack these writes"
@@ -186,14 +186,15 @@ pub(crate) async fn status(server: &Server, shared: &Shared) -> Option<ShardStat
     };
     for (number, arrival) in &mut status.arrivals {
         if arrival.phase == ArrivalPhase::Copying {
-            arrival.reason = server.arrivals.reason(*number);
-            arrival.transfer = server.arrivals.transfer(*number);
+            let partition = StoredDatabase(*number);
+            arrival.reason = server.arrivals.reason(partition);
+            arrival.transfer = server.arrivals.transfer(partition);
         }
     }
     if deployment::is_salvage() {
         // The operator asks about this volume, not about the instances that it once knew.
         let store = &server.instance.store;
-        status.leftovers = block_in_place(|| store.leftovers().map(|it| it.number).collect());
+        status.leftovers = block_in_place(|| store.leftovers().map(|it| it.number.0).collect());
     }
     status.loads = block_in_place(|| server.loads.report(&server.instance, Instant::now()));
     status.entrance_port = announce::own(shared).map(|it| it.port);

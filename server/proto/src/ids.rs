@@ -1,4 +1,4 @@
-//! The types that identify groups, their primaries, their instances and shards.
+//! The types that identify groups, their primaries, their instances, shards and databases.
 //!
 //! Each has the text and the JSON of the plain value that it wraps.
 
@@ -86,6 +86,44 @@ impl FromStr for ShardId {
     }
 }
 
+/// The number under which a database or a partition is stored. Logs, links and directories use it. The number that a
+/// client selects is a plain `u32`, which the numbering of the store maps to this one; they differ after `SWAPDB`.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct StoredDatabase(pub u32);
+
+impl StoredDatabase {
+    /// Iterates over the selectable databases of a store that has `count` of them.
+    pub fn all(count: u32) -> impl Iterator<Item = Self> {
+        (0..count).map(Self)
+    }
+
+    /// Whether it is one of the first `count` databases.
+    pub const fn is_among(self, count: u32) -> bool {
+        self.0 < count
+    }
+
+    /// Returns the database that follows it.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+
+    /// Returns its position in a list of all databases.
+    #[inline]
+    pub const fn index(self) -> usize {
+        self.0 as usize
+    }
+}
+
+impl FromStr for StoredDatabase {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
+    }
+}
+
 /// Identifies the data directory of an instance. Unlike the instance's name, it changes if the volume is replaced.
 /// It is empty while unknown.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -141,7 +179,7 @@ macro_rules! format_as_inner {
     )*};
 }
 
-format_as_inner!(Epoch, ServerId, ShardId, InstanceId);
+format_as_inner!(Epoch, ServerId, ShardId, StoredDatabase, InstanceId);
 
 #[cfg(test)]
 mod tests {
@@ -157,5 +195,16 @@ mod tests {
         assert_eq!(serde_json::to_string(&read).unwrap(), json);
         assert_eq!(format!("{read:?}"), r#"{7: {"a1": 3}}"#);
         assert_eq!(format!("{:>3}", Epoch(3).next()), "  4");
+    }
+
+    #[test]
+    fn shards_and_databases_have_the_json_and_the_text_of_their_numbers() {
+        let json = r#"{"2":{"256":1}}"#;
+        let read: BTreeMap<ShardId, BTreeMap<StoredDatabase, ShardId>> =
+            serde_json::from_str(json).unwrap();
+        assert_eq!(read[&ShardId(2)][&StoredDatabase(256)], ShardId(1));
+        assert_eq!(serde_json::to_string(&read).unwrap(), json);
+        assert_eq!(format!("{read:?}"), "{2: {256: 1}}");
+        assert_eq!(format!("{:<3}|", StoredDatabase(7)), "7  |");
     }
 }

@@ -27,7 +27,7 @@ pub mod words;
 pub use address::{Address, Contact, Contacts, Side, is_host, parse_host};
 pub use command::{CommandId, CommandSpec, Flags, Group};
 pub use error::ProtocolError;
-pub use ids::{Epoch, InstanceId, ServerId, ShardId};
+pub use ids::{Epoch, InstanceId, ServerId, ShardId, StoredDatabase};
 pub use refusal::{Code, Refusal, Wording};
 pub use reply::{Protocol, Reply};
 pub use resp::{Args, ArgsView, Limits, Parsed, parse_command};

@@ -14,7 +14,7 @@ use crc::{CRC_16_XMODEM, Crc, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts, is_host};
-use crate::ids::{Epoch, InstanceId, ShardId};
+use crate::ids::{Epoch, InstanceId, ShardId, StoredDatabase};
 use crate::status::Route;
 use crate::status::transfer::TransferStatus;
 
@@ -286,7 +286,7 @@ pub struct Move {
     /// Id of the cluster.
     pub cluster: String,
     /// Number of the partition.
-    pub partition: u32,
+    pub partition: StoredDatabase,
     /// Number of the move among those of the partition, from 1.
     pub number: u32,
     /// Number of cancelled orders that had the same `number`. The new shard of one may not know of its end.

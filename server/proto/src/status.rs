@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts};
-use crate::ids::{Epoch, InstanceId, ServerId};
+use crate::ids::{Epoch, InstanceId, ServerId, StoredDatabase};
 use quorum::{Ballot, Charter, LeaderStatus, Term};
 use transfer::TransferStatus;
 
@@ -23,7 +23,7 @@ use transfer::TransferStatus;
 pub const SERVER_ID_MAX: u32 = i32::MAX as u32;
 
 /// Number of the database for functions, users and duplications. Clients cannot select it.
-pub const SYSTEM_DATABASE: u32 = 256;
+pub const SYSTEM_DATABASE: StoredDatabase = StoredDatabase(256);
 
 /// Number of slices into which `TANDEM SLICEDIGESTS` divides a database.
 pub const DIGEST_SLICES: usize = 4096;
@@ -326,7 +326,7 @@ impl Role {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseStatus {
     /// Its stored number, which `SELECT` takes too until a `SWAPDB`.
-    pub database: u32,
+    pub database: StoredDatabase,
     /// The number that `SELECT` takes, if that is another one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selected_as: Option<u32>,

@@ -1,6 +1,7 @@
 //! The scan of a full resync, without a thread of its own.
 
 use tandem_link::source::{Scan, Scanned};
+use tandem_proto::StoredDatabase;
 use tandem_store::StoreError;
 use tandem_store::resync::Source;
 
@@ -22,7 +23,7 @@ impl Scan for InlineScan {
 /// Begins a scan that reads on the session's own thread, and so is deterministic.
 pub fn scan_inline(
     source: Source,
-    _database: u32,
+    _database: StoredDatabase,
     chunk_bytes: usize,
 ) -> Result<Box<dyn Scan>, StoreError> {
     Ok(Box::new(InlineScan {

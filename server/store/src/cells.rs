@@ -45,6 +45,7 @@ use std::time::{Duration, Instant};
 use tandem_lock::{Mutex, MutexGuard, RwLock, order};
 use tandem_merge::overruled::Search;
 use tandem_merge::{Effect, EffectReader, Object, OriginIndex, OriginSet, Origins, VersionVector};
+use tandem_proto::StoredDatabase;
 
 /// Stripes over a tree.
 #[derive(Debug)]
@@ -63,7 +64,7 @@ pub struct Cells {
     /// Set when a client first enables tracking.
     pub(crate) listener: OnceLock<Arc<dyn Listener>>,
     /// Set, with the stored number of the database, when the first follower connects.
-    pub(crate) observer: OnceLock<(u32, Arc<dyn Observer>)>,
+    pub(crate) observer: OnceLock<(StoredDatabase, Arc<dyn Observer>)>,
     /// Hash of the most recently used large object, and when the unloader noticed that use.
     last_large: Mutex<Option<(u64, Instant)>>,
     /// Minimum size of a collection that is stored leaf by leaf.

@@ -88,7 +88,7 @@ use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
 use tandem_merge::{
     Clock, Context, Dot, EffectWriter, History, Origin, OriginIndex, RecordHeader, Stamp,
 };
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// Size up to which a record is accepted without a look at the free space. The [reserve](crate::reserve) has room for it.
 const UNCHECKED_BYTES_MAX: usize = 512 << 10;
@@ -216,7 +216,7 @@ impl Receipt {
 /// One database of an instance.
 pub struct Database {
     /// The stored number. `SELECT` uses it unless the [numbering](crate::numbering) says otherwise.
-    pub number: u32,
+    pub number: StoredDatabase,
     /// The objects, in memory and in the tree.
     pub cells: Cells,
     /// The log of all writes.
@@ -345,7 +345,7 @@ impl Database {
             if known.len() >= BEGUN_ORIGINS_MAX && known.get(&origin).is_none() {
                 drop(commit);
                 tracing::error!(
-                    database = self.number,
+                    database = self.number.0,
                     "too many starts and promotions to accept writes; move the keys to new servers with tandem copy"
                 );
                 return self.end_origin();

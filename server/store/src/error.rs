@@ -5,6 +5,7 @@ use crate::tree::TreeError;
 use tandem_merge::codec::DecodeError;
 use tandem_merge::history::Refused;
 use tandem_merge::record::TooLarge;
+use tandem_proto::StoredDatabase;
 
 /// An error of a database.
 #[derive(Debug, thiserror::Error)]
@@ -23,10 +24,10 @@ pub enum StoreError {
     NotWriter,
     /// Another cluster accepts the writes to this database.
     #[error("database {0} is written in another cluster; connect to that one (see DUP DETAIL)")]
-    Closed(u32),
+    Closed(StoredDatabase),
     /// The database is a partition that this shard does not serve.
     #[error("partition {0} has moved")]
-    Moved(u32),
+    Moved(StoredDatabase),
     /// The caller has ended a long read early.
     #[error("the read was interrupted")]
     Interrupted,
@@ -74,10 +75,10 @@ pub enum StoreError {
     Resync(#[from] ResyncError),
     /// The instance has no database with this number.
     #[error("database {0} does not exist")]
-    NoDatabase(u32),
+    NoDatabase(StoredDatabase),
     /// A swap involves a database beyond the configured number.
     #[error("database {0} was swapped with another one; set `databases` above {0}")]
-    SwappedAway(u32),
+    SwappedAway(StoredDatabase),
     /// The stored map of a sharded cluster has another number of partitions than there are databases.
     #[error(
         "this is a shard with {0} partitions; start it with `cluster-enabled yes` and `databases {0}`, or in a \

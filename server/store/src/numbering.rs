@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_lock::{RwLock, order};
 use tandem_merge::{Dot, History, Origin, Stamp};
+use tandem_proto::StoredDatabase;
 
 /// A permutation of the database numbers. The default is the identity, before any `SWAPDB`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -20,26 +21,29 @@ pub struct Numbering {
     /// The swap that produced it.
     swap: Option<SwapId>,
     /// The stored number for each number that clients select. A missing number maps to itself.
-    stored: BTreeMap<u32, u32>,
+    stored: BTreeMap<u32, StoredDatabase>,
 }
 
 impl Numbering {
     /// Returns the stored number of the database that clients select as `number`.
     #[inline]
-    pub fn stored(&self, number: u32) -> u32 {
-        self.stored.get(&number).copied().unwrap_or(number)
+    pub fn stored(&self, number: u32) -> StoredDatabase {
+        self.stored
+            .get(&number)
+            .copied()
+            .unwrap_or(StoredDatabase(number))
     }
 
     /// Returns the number under which clients select a stored database.
-    pub fn number_of(&self, stored: u32) -> u32 {
+    pub fn number_of(&self, stored: StoredDatabase) -> u32 {
         let found = self.stored.iter().find(|(_, one)| **one == stored);
-        found.map_or(stored, |(number, _)| *number)
+        found.map_or(stored.0, |(number, _)| *number)
     }
 
     /// Iterates over the stored numbers of the databases that clients select under another number.
-    pub fn moved(&self) -> impl Iterator<Item = u32> {
+    pub fn moved(&self) -> impl Iterator<Item = StoredDatabase> {
         let pairs = self.stored.iter();
-        pairs.filter_map(|(number, stored)| (number != stored).then_some(*stored))
+        pairs.filter_map(|(number, stored)| (*number != stored.0).then_some(*stored))
     }
 
     /// Whether databases were ever swapped, even if they were swapped back.
@@ -62,8 +66,8 @@ impl Numbering {
         let mut stored = self.stored.clone();
         stored.insert(one, self.stored(other));
         stored.insert(other, self.stored(one));
-        stored.retain(|number, stored| number != stored);
-        stored.entry(0).or_insert(0);
+        stored.retain(|number, stored| *number != stored.0);
+        stored.entry(0).or_insert(StoredDatabase(0));
         let swap = Some(SwapId::after(self.swap, now, writer));
         Self { swap, stored }
     }
@@ -79,7 +83,7 @@ impl Numbering {
             Some(SwapEntry {
                 swap: self.swap?,
                 number: *number as u8,
-                stored: *stored as u8,
+                stored: stored.0 as u8,
             })
         })
     }
@@ -88,10 +92,10 @@ impl Numbering {
     fn take_newest(history: &mut History) -> Option<Self> {
         let newest = SwapEntry::all_in(history).next_back()?.swap;
         mark::forget_other_swaps(history, newest);
-        let stored: BTreeMap<u32, u32> = SwapEntry::all_in(history)
-            .map(|entry| (u32::from(entry.number), u32::from(entry.stored)))
+        let stored: BTreeMap<u32, StoredDatabase> = SwapEntry::all_in(history)
+            .map(|entry| (u32::from(entry.number), StoredDatabase(entry.stored.into())))
             .collect();
-        let mut targets: Vec<u32> = stored.values().copied().collect();
+        let mut targets: Vec<u32> = stored.values().map(|it| it.0).collect();
         targets.sort_unstable();
         // Anything but a permutation would hide a database.
         let is_permutation = stored.keys().eq(&targets);
@@ -115,7 +119,7 @@ pub struct Numberings {
 struct State {
     current: Arc<Numbering>,
     /// The numbering of each database that has one, by stored number.
-    held: BTreeMap<u32, Arc<Numbering>>,
+    held: BTreeMap<StoredDatabase, Arc<Numbering>>,
 }
 
 impl Numberings {
@@ -139,7 +143,7 @@ impl Numberings {
     }
 
     /// Returns the current numbering, unless this database's history has it already.
-    pub fn missing_in(&self, stored: u32) -> Option<Arc<Numbering>> {
+    pub fn missing_in(&self, stored: StoredDatabase) -> Option<Arc<Numbering>> {
         let state = self.state.read();
         let held = state.held.get(&stored).and_then(|held| held.swap);
         (held < state.current.swap).then(|| Arc::clone(&state.current))
@@ -153,7 +157,7 @@ impl Numberings {
 
     /// Reads the numbering in a database's history, and updates the current one. Call [`Self::announce`] afterwards.
     #[cold]
-    pub(crate) fn note(&self, stored: u32, history: &mut History) {
+    pub(crate) fn note(&self, stored: StoredDatabase, history: &mut History) {
         let mut state = self.state.write();
         let before = match Numbering::take_newest(history) {
             Some(numbering) => state.held.insert(stored, Arc::new(numbering)),

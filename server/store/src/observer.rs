@@ -3,6 +3,7 @@
 use crate::error::StoreError;
 use crate::tree::ReadScope;
 use tandem_merge::{Dot, Effect, Object, Origins};
+use tandem_proto::StoredDatabase;
 
 /// Receives the state of keys before and after each record, whichever instance wrote it. The affected stripes are locked
 /// during a call, so the calls for one key are in the order of its records.
@@ -11,7 +12,7 @@ pub trait Observer: std::fmt::Debug + Send + Sync {
     fn is_on(&self) -> bool;
 
     /// A record was applied to the database with this stored number.
-    fn changed(&self, database: u32, record: &Changes<'_>);
+    fn changed(&self, database: StoredDatabase, record: &Changes<'_>);
 
     /// The data has changed in an unknown way, because of a full resync or an error.
     fn lost_track(&self);

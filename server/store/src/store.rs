@@ -17,12 +17,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_lock::{Mutex, order};
 use tandem_merge::{Origin, Stamp};
+use tandem_proto::StoredDatabase;
 
 /// Number of the system database, which holds replicated server state such as functions and users. Clients cannot
 /// select it.
-pub const SYSTEM: u32 = 256;
+pub const SYSTEM: StoredDatabase = StoredDatabase(256);
 const _: () = assert!(
-    SYSTEM <= 1 << u8::BITS,
+    SYSTEM.0 <= 1 << u8::BITS,
     "a numbering stores each selectable number in one byte"
 );
 
@@ -37,9 +38,9 @@ pub struct Store {
     system: OnceLock<Arc<Database>>,
     opening: Mutex<Option<Origin>, order::Opening>,
     /// Numbers of the databases that refuse local writes.
-    closed: Mutex<BTreeSet<u32>, order::Closed>,
+    closed: Mutex<BTreeSet<StoredDatabase>, order::Closed>,
     /// The states of the partitions, by number. They change under `opening`.
-    places: Mutex<BTreeMap<u32, Place>>,
+    places: Mutex<BTreeMap<StoredDatabase, Place>>,
     listener: Mutex<Option<Arc<dyn Listener>>>,
     /// Set under `opening`.
     observer: OnceLock<Arc<dyn Observer>>,
@@ -67,7 +68,7 @@ impl Store {
         disk: Arc<dyn Disk>,
         engine: Engine,
         options: Options,
-        mut report: impl FnMut(u32, OpenReport),
+        mut report: impl FnMut(StoredDatabase, OpenReport),
     ) -> Result<Self, StoreError> {
         let databases = (0..count).map(|_| OnceLock::new()).collect();
         let opening = Mutex::new(None);
@@ -88,7 +89,7 @@ impl Store {
             earlier_receivers: EarlierReceivers::default(),
             packing: Packing::default(),
         };
-        for number in (0..count).chain([SYSTEM]) {
+        for number in StoredDatabase::all(count).chain([SYSTEM]) {
             let directory = store.directory(number);
             let there = store
                 .disk
@@ -104,16 +105,16 @@ impl Store {
             }
         }
         match store.numberings.current().moved().max() {
-            Some(number) if number >= count => Err(StoreError::SwappedAway(number)),
+            Some(number) if !number.is_among(count) => Err(StoreError::SwappedAway(number)),
             _ => Ok(store),
         }
     }
 
-    fn directory(&self, number: u32) -> PathBuf {
+    fn directory(&self, number: StoredDatabase) -> PathBuf {
         self.root.join(format!("db{number}"))
     }
 
-    fn open_one(&self, number: u32) -> Result<(Arc<Database>, OpenReport), StoreError> {
+    fn open_one(&self, number: StoredDatabase) -> Result<(Arc<Database>, OpenReport), StoreError> {
         let directory = self.directory(number);
         let (database, report) = Database::open(
             number,
@@ -159,12 +160,16 @@ impl Store {
     /// Exchanges the databases that clients select under these numbers, and writes both logs. Returns the stored number
     /// and the record of each. The first record alone makes the swap, so it may be in effect after an error of the log.
     /// Calls must not overlap.
-    pub fn swap(&self, numbers: (u32, u32), now: Stamp) -> Result<[(u32, Receipt); 2], StoreError> {
+    pub fn swap(
+        &self,
+        numbers: (u32, u32),
+        now: Stamp,
+    ) -> Result<[(StoredDatabase, Receipt); 2], StoreError> {
         let writer = (*self.opening.lock()).ok_or(StoreError::NotWriter)?;
         let before = self.numberings.current();
-        let open = |number| match number {
-            SYSTEM => Err(StoreError::NoDatabase(number)),
-            _ => self.open_stored(before.stored(number)),
+        let open = |number| match before.stored(number) {
+            SYSTEM => Err(StoreError::NoDatabase(SYSTEM)),
+            stored => self.open_stored(stored),
         };
         let one = open(numbers.0)?;
         let other = open(numbers.1)?;
@@ -183,7 +188,7 @@ impl Store {
     }
 
     /// Like [`database`](Self::database), but fails if the number is out of range.
-    pub fn open_stored(&self, number: u32) -> Result<&Arc<Database>, StoreError> {
+    pub fn open_stored(&self, number: StoredDatabase) -> Result<&Arc<Database>, StoreError> {
         self.database(number)?.ok_or(StoreError::NoDatabase(number))
     }
 
@@ -203,19 +208,19 @@ impl Store {
     }
 
     #[inline]
-    fn entry(&self, number: u32) -> Option<&OnceLock<Arc<Database>>> {
+    fn entry(&self, number: StoredDatabase) -> Option<&OnceLock<Arc<Database>>> {
         let system = || (number == SYSTEM).then_some(&self.system);
-        self.databases.get(number as usize).or_else(system)
+        self.databases.get(number.index()).or_else(system)
     }
 
     /// Returns a database if it is open.
     #[inline]
-    pub fn get(&self, number: u32) -> Option<&Arc<Database>> {
+    pub fn get(&self, number: StoredDatabase) -> Option<&Arc<Database>> {
         self.entry(number)?.get()
     }
 
     /// Returns a database, opening it if necessary. Returns `None` if the number is out of range.
-    pub fn database(&self, number: u32) -> Result<Option<&Arc<Database>>, StoreError> {
+    pub fn database(&self, number: StoredDatabase) -> Result<Option<&Arc<Database>>, StoreError> {
         let Some(entry) = self.entry(number) else {
             return Ok(None);
         };
@@ -300,7 +305,7 @@ impl Store {
     }
 
     /// Returns the state of a partition, whether or not it is open.
-    pub fn place(&self, number: u32) -> Place {
+    pub fn place(&self, number: StoredDatabase) -> Place {
         let places = self.places.lock();
         places.get(&number).copied().unwrap_or_default()
     }
@@ -311,7 +316,7 @@ impl Store {
     }
 
     /// Sets the state of a partition, also if it is opened later.
-    pub fn set_place(&self, number: u32, place: Place) {
+    pub fn set_place(&self, number: StoredDatabase, place: Place) {
         if self.place(number) == place {
             return;
         }
@@ -335,7 +340,7 @@ impl Store {
     }
 
     /// Makes exactly these databases refuse local writes, also if they are opened later.
-    pub fn set_closed(&self, numbers: BTreeSet<u32>) {
+    pub fn set_closed(&self, numbers: BTreeSet<StoredDatabase>) {
         let mut closed = self.closed.lock();
         for database in self.all() {
             database.set_closed(numbers.contains(&database.number));

@@ -9,7 +9,7 @@ use tandem_link::backup::{Replay, for_each_record};
 use tandem_link::message::{FRAME_HEAD, Message, RecordsFrame};
 use tandem_merge::codec::{Reader, put_prefixed};
 use tandem_merge::{NEVER, Origin, RecordHeader};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_store::Lsn;
 
 pub(super) fn check(input: &[u8]) -> bool {
@@ -53,12 +53,15 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         };
         let (mut table, mut frame, mut seed) = (Vec::new(), Vec::new(), Vec::new());
         Message::Origins {
-            database: 0,
+            database: StoredDatabase(0),
             first: 0,
             origins: vec![origin(1), origin(2)],
         }
         .encode(&mut table);
-        let (mut writer, mut reader) = (RecordsFrame::begin(&mut frame, 0), Reader::new(&records));
+        let (mut writer, mut reader) = (
+            RecordsFrame::begin(&mut frame, StoredDatabase(0)),
+            Reader::new(&records),
+        );
         while let Ok(record) = reader.prefixed("record") {
             // Without the dependency on another writer, so that the replay takes it.
             let (mut header, effects) = RecordHeader::decode(record).unwrap();

@@ -17,7 +17,7 @@ use tandem_link::{
 use tandem_merge::codec::Reader;
 use tandem_merge::{History, OriginIndex, Row, VersionVector};
 use tandem_proto::status::LinkKind;
-use tandem_proto::{Address, Epoch, ServerId};
+use tandem_proto::{Address, Epoch, ServerId, StoredDatabase};
 use tandem_store::Lsn;
 
 pub(super) fn check(input: &[u8]) -> bool {
@@ -128,7 +128,7 @@ fn handshake() -> [Message<'static>; 5] {
         port: 6379,
         password: vec![7; 32],
         databases: vec![HelloDatabase {
-            number: 0,
+            number: StoredDatabase(0),
             origins: origins.clone(),
             vv: vector(),
             requested_resync: None,
@@ -143,7 +143,7 @@ fn handshake() -> [Message<'static>; 5] {
         epoch: Epoch(4),
         port: 7001,
         databases: vec![WelcomeDatabase {
-            number: 0,
+            number: StoredDatabase(0),
             origins,
             vv: vector(),
             verdict: Verdict::Full(FullMode::Merge),
@@ -170,10 +170,10 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
     reservations.attach(
         Owner::Member(ServerId(2)),
         &"i".into(),
-        [(3, Start::State(held.clone()))],
+        [(StoredDatabase(3), Start::State(held.clone()))],
     );
     let history = encoded(|out| History::default().encode(out));
-    let database = 1;
+    let database = StoredDatabase(1);
     let messages = [
         Message::Origins {
             database,

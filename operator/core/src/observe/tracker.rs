@@ -11,6 +11,7 @@ use tandem_api::instances::Failover;
 use tandem_plan::observed::{is_out_of_space, promised};
 use tandem_plan::stalls::Stalls;
 use tandem_plan::{Answer, Attempt, InstanceObservation, Step, StepKey, Timing};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::InstanceStatus;
 use tokio::sync::Notify;
 
@@ -492,7 +493,7 @@ fn unsynced_since(tracked: &Tracked, status: &InstanceStatus) -> Option<Instant>
 }
 
 /// Returns the number, segment and offset of the head of each log.
-fn heads(status: &InstanceStatus) -> Vec<(u32, u64, u64)> {
+fn heads(status: &InstanceStatus) -> Vec<(StoredDatabase, u64, u64)> {
     let all = status.databases.iter();
     all.map(|it| (it.database, it.segment, it.offset)).collect()
 }

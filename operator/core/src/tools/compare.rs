@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use tandem_proto::StoredDatabase;
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::status::duplication::Direction;
 use tandem_proto::status::{DIGEST_SLICES, InstanceStatus, VvRow};
@@ -229,18 +230,23 @@ fn share_an_origin(here: &[VvRow], there: &[VvRow]) -> bool {
 fn stored(status: &InstanceStatus, number: u32) -> u32 {
     let mut all = status.databases.iter();
     let swapped = all.find(|one| one.selected_as == Some(number));
-    swapped.map_or(number, |one| one.database)
+    swapped.map_or(number, |one| one.database.0)
 }
 
 impl Side<'_> {
+    /// Returns its database. [`Comparison::run`] begins by replacing the selected number with the stored one.
+    fn database(&self) -> StoredDatabase {
+        StoredDatabase(self.1)
+    }
+
     async fn slice_digests(&mut self, slices: &[usize]) -> Result<Vec<Vec<u8>>> {
-        let (database, slices) = (self.1, slices.to_vec());
+        let (database, slices) = (self.database(), slices.to_vec());
         self.call(BulkCommand::SliceDigests { database, slices })
             .await
     }
 
     async fn key_digests(&mut self, slice: usize) -> Result<Vec<Vec<u8>>> {
-        let database = self.1;
+        let database = self.database();
         self.call(BulkCommand::KeyDigests { database, slice }).await
     }
 
@@ -289,8 +295,9 @@ impl Side<'_> {
     async fn outgoing(&mut self) -> Result<Vec<VvRow>> {
         let status = full_status(self.0).await?;
         let mut duplications = status.cluster.iter().flat_map(|one| &one.duplications);
-        let is_copy = duplications
-            .any(|one| (one.terms.database, one.terms.direction) == (self.1, Direction::In));
+        let is_copy = duplications.any(|one| {
+            (one.terms.database, one.terms.direction) == (self.database(), Direction::In)
+        });
         Ok(if is_copy {
             Vec::new()
         } else {
@@ -308,7 +315,7 @@ impl Side<'_> {
         let found = status
             .databases
             .into_iter()
-            .find(|one| one.database == self.1);
+            .find(|one| one.database == self.database());
         found.map(|one| one.version_vector).unwrap_or_default()
     }
 }

@@ -1,6 +1,7 @@
 //! Chooses the master that holds the connections to other clusters.
 
 use tandem_api::InstanceName;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::duplication::{ClusterStatus, DuplicationStatus, RemoteStatus};
 
@@ -27,7 +28,7 @@ pub(super) struct RemoteView<'a> {
 }
 
 impl<'a> RemoteView<'a> {
-    pub(super) fn database(&self, database: u32) -> Option<&'a DuplicationStatus> {
+    pub(super) fn database(&self, database: StoredDatabase) -> Option<&'a DuplicationStatus> {
         let mut all = self.duplications.iter().copied();
         all.find(|one| one.terms.database == database)
     }

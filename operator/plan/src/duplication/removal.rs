@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, Phase};
 
 use super::gateway::RemoteView;
@@ -23,7 +24,7 @@ pub(super) struct Removal {
     disconnected_ms: u64,
     /// By database, the number of received records at which the handover is complete. The member may keep writing, so
     /// the lag need not ever reach zero.
-    goals: BTreeMap<u32, u64>,
+    goals: BTreeMap<StoredDatabase, u64>,
 }
 
 /// Whether a remote is defined like an external member. Its declaration is gone by now.

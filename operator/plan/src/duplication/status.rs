@@ -136,11 +136,11 @@ pub(super) fn database(
 ) -> DatabaseStatus {
     let mut previous = previous.iter();
     let previous =
-        previous.find(|old| (old.source, old.dup_id) == (found.terms.database, found.id));
+        previous.find(|old| (old.source, old.dup_id) == (found.terms.database.0, found.id));
     let previous = previous.cloned().unwrap_or_default();
     DatabaseStatus {
-        source: found.terms.database,
-        target: found.terms.target,
+        source: found.terms.database.0,
+        target: found.terms.target.0,
         dup_id: found.id,
         status: found.phase.as_str().into(),
         // A new gateway may not know the latest confirmation yet.

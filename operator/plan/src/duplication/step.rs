@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use tandem_api::duplication::ANY;
-use tandem_proto::Refusal;
 use tandem_proto::status::duplication::{DefinitionKind, FailMode, Terms};
+use tandem_proto::{Refusal, StoredDatabase};
 
 use super::invitation::SharedKey;
 
@@ -29,15 +29,15 @@ pub enum Command {
         initial_writer: Option<String>,
     },
     /// Resumes the duplication with this database and id.
-    Start(u32, u64),
+    Start(StoredDatabase, u64),
     /// Pauses the duplication with this database and id.
-    Pause(u32, u64),
+    Pause(StoredDatabase, u64),
     /// Removes the duplication with this database and id.
-    Remove(u32, u64),
+    Remove(StoredDatabase, u64),
     /// Starts a switchover.
     Writer {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Name of the new writer, or `Any`.
         cluster: String,
         /// Whether to proceed without the previous writer.

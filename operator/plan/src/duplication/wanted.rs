@@ -7,6 +7,7 @@ use tandem_api::duplication::{
     ALL_PARTITIONS, ANY, Dial, Direction, DuplicationSpec, FailMode, OnExisting, Share, State,
 };
 use tandem_api::instances::bytes;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::duplication::{self as server, DefinitionKind, Phase, Terms};
 
 use super::declared::Declared;
@@ -142,9 +143,9 @@ fn terms(fleet: &Fleet, spec: &DuplicationSpec) -> Result<Vec<Terms>, String> {
         pairs.extend((0..count).zip(0..));
     }
     let terms = pairs.into_iter().map(|(database, target)| Terms {
-        database,
+        database: StoredDatabase(database),
         remote: spec.remote.name.clone(),
-        target,
+        target: StoredDatabase(target),
         direction: match spec.direction {
             Direction::Both => server::Direction::Both,
             Direction::Out => server::Direction::Out,

@@ -5,6 +5,7 @@
 //! once on a change of its own object, and records that in the status.
 
 use tandem_api::duplication::{ANY, DatabaseStatus, DuplicationSpec};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::duplication::{DuplicationStatus, WriterStatus};
 
 use super::gateway::RemoteView;
@@ -47,7 +48,7 @@ pub(super) fn plan(
             cluster,
             force,
         } = &step.command
-            && (&step.remote, *database) == (&spec.remote.name, status.source)
+            && (&step.remote, database.0) == (&spec.remote.name, status.source)
             && answer.is_ok()
         {
             status.observed_writer = Some(cluster.clone());
@@ -72,7 +73,7 @@ pub(super) fn plan(
     // Force is passed on in any case, so that it overrides an earlier one in a cluster that is cut off.
     if is_changed && (force || !is_reached) {
         return Some(Command::Writer {
-            database: status.source,
+            database: StoredDatabase(status.source),
             cluster: spec.writer.clone(),
             force,
         });

@@ -46,8 +46,8 @@ pub(crate) async fn run(
     let mut is_equal = true;
     for one in shared {
         let comparison = Comparison {
-            here: Side(&mut here.connection, one.terms.database),
-            there: Side(&mut there.connection, one.terms.target),
+            here: Side(&mut here.connection, one.terms.database.0),
+            there: Side(&mut there.connection, one.terms.target.0),
             timeout: options.timeout,
             is_same_document: None,
         };

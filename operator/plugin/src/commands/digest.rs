@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use tandem_operator_core::error::chain;
 use tandem_operator_core::view;
+use tandem_proto::StoredDatabase;
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::status::{InstanceStatus, VvRow};
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -34,7 +35,7 @@ struct Sample {
     is_settled: bool,
 }
 
-type Samples = BTreeMap<u32, BTreeMap<String, Sample>>;
+type Samples = BTreeMap<StoredDatabase, BTreeMap<String, Sample>>;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Verdict {
@@ -115,7 +116,7 @@ pub(crate) async fn run(cluster: &Cluster, name: &str, timeout: Duration) -> Res
 async fn round(tunnels: &mut BTreeMap<String, Tunnel>) -> Result<Samples, Error> {
     let asked = tunnels.values_mut().map(Tunnel::status);
     let first = futures::future::try_join_all(asked).await?;
-    let databases: BTreeSet<u32> = first
+    let databases: BTreeSet<StoredDatabase> = first
         .iter()
         .flat_map(|status| &status.databases)
         .map(|database| database.database)
@@ -129,7 +130,7 @@ async fn round(tunnels: &mut BTreeMap<String, Tunnel>) -> Result<Samples, Error>
     Ok(samples)
 }
 
-async fn sample(tunnel: &mut Tunnel, database: u32) -> Result<Sample, Error> {
+async fn sample(tunnel: &mut Tunnel, database: StoredDatabase) -> Result<Sample, Error> {
     let before = tunnel.status().await?;
     let command = AdminCommand::Bulk(BulkCommand::Digest { database });
     let digest = tunnel.text(&command.to_args()).await?;
@@ -147,7 +148,12 @@ impl Sample {
         is_within(&self.vector, &other.vector) && is_within(&other.vector, &self.vector)
     }
 
-    fn of(before: &InstanceStatus, digest: String, after: &InstanceStatus, database: u32) -> Self {
+    fn of(
+        before: &InstanceStatus,
+        digest: String,
+        after: &InstanceStatus,
+        database: StoredDatabase,
+    ) -> Self {
         let find = |status: &InstanceStatus| {
             status
                 .databases
@@ -256,7 +262,7 @@ mod tests {
     fn samples(found: &[Sample]) -> Samples {
         let named = found.iter().cloned().enumerate();
         let of_database = named.map(|(n, sample)| (format!("demo-a-{n}"), sample));
-        Samples::from([(0, of_database.collect())])
+        Samples::from([(StoredDatabase(0), of_database.collect())])
     }
 
     #[test]

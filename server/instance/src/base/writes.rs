@@ -2,12 +2,13 @@
 
 use smallvec::SmallVec;
 use tandem_merge::Dot;
+use tandem_proto::StoredDatabase;
 use tandem_store::{Lsn, Receipt, Store};
 
 /// The last write of a connection to one database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Write {
-    pub database: u32,
+    pub database: StoredDatabase,
     /// Identifies the record.
     pub dot: Dot,
     /// LSN of the end of the record.
@@ -17,7 +18,7 @@ pub struct Write {
 impl Write {
     /// Creates the entry for a local write.
     #[inline]
-    pub fn new(database: u32, receipt: &Receipt) -> Self {
+    pub fn new(database: StoredDatabase, receipt: &Receipt) -> Self {
         Self {
             database,
             dot: receipt.dot,
@@ -59,14 +60,14 @@ pub struct Writes {
 
 /// Returns the bit of a database, which it may share with others.
 #[inline]
-fn bit_of(database: u32) -> u64 {
-    1 << (database % u64::BITS)
+fn bit_of(database: StoredDatabase) -> u64 {
+    1 << (database.0 % u64::BITS)
 }
 
 impl Writes {
     /// Records a write. Its reply is sent when the log contains it.
     #[inline]
-    pub fn note(&mut self, database: u32, receipt: &Receipt) {
+    pub fn note(&mut self, database: StoredDatabase, receipt: &Receipt) {
         self.add(Write::new(database, receipt));
     }
 
@@ -75,8 +76,8 @@ impl Writes {
     pub fn add(&mut self, write: Write) {
         self.unsent |= bit_of(write.database);
         // The partitions of a shard are mostly consecutive.
-        let first = self.last.first().map_or(0, |one| one.database);
-        let likely = write.database.wrapping_sub(first) as usize;
+        let first = self.last.first().map_or(0, |one| one.database.0);
+        let likely = write.database.0.wrapping_sub(first) as usize;
         let found = match self.last.get(likely) {
             Some(one) if one.database == write.database => Ok(likely),
             _ => (self.last).binary_search_by_key(&write.database, |one| one.database),
@@ -88,7 +89,7 @@ impl Writes {
     }
 
     /// Forgets the writes to some databases.
-    pub fn forget(&mut self, is_gone: impl Fn(u32) -> bool) {
+    pub fn forget(&mut self, is_gone: impl Fn(StoredDatabase) -> bool) {
         self.last.retain(|write| !is_gone(write.database));
     }
 

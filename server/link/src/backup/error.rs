@@ -2,7 +2,7 @@
 
 use crate::message::{FrameError, MessageError};
 use tandem_merge::{DecodeError, Stamp};
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::StoreError;
 use tandem_store::log::ReadError;
 
@@ -46,7 +46,7 @@ pub enum BackupError {
     #[error(
         "database {0} has keys, or a part of this backup's history; restore into a new server or resource"
     )]
-    InUse(u32),
+    InUse(StoredDatabase),
     /// A group of this cluster would mistake writes in the backup for its own (rule 10).
     #[error(
         "server id {0} was used in the backup, too; give its group a new one (`CONFIG SET server-id N`)"

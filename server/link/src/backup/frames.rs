@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use tandem_merge::effect::is_flush;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Origin, RecordHeader, Stamp};
+use tandem_proto::StoredDatabase;
 use tandem_store::mark::strip_swap;
 
 /// Splits bytes into messages. It holds the bytes of an incomplete frame.
@@ -87,6 +88,12 @@ pub struct Logged<'a> {
     pub(super) origins: &'a [Origin],
 }
 
+/// Returns the number that the frames of an archive have for the database that clients select as `number`. An archive
+/// has no numbering, so it stores each database under that number.
+pub(super) fn archived_as(number: u32) -> StoredDatabase {
+    StoredDatabase(number)
+}
+
 impl Logged<'_> {
     /// Returns the time that a restore compares with its limit.
     ///
@@ -114,7 +121,7 @@ pub fn for_each_record(
                 while let Some(record) = records.next_record()? {
                     let (header, effects) = RecordHeader::decode(record)?;
                     each(Logged {
-                        database,
+                        database: database.0,
                         writer: *table
                             .get(header.origin.at())
                             .ok_or(BackupError::Incomplete)?,

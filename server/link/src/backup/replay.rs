@@ -5,7 +5,7 @@
 
 use super::earlier::put_barrier;
 use super::error::BackupError;
-use super::frames::{Frames, Logged, for_each_record};
+use super::frames::{Frames, Logged, archived_as, for_each_record};
 use crate::message::{FullMode, Message, PackedRecords, RecordsFrame};
 use crate::reservations::Frontier;
 use crate::session::origins::announce_origins;
@@ -34,6 +34,7 @@ pub struct Replay {
 impl Replay {
     /// Returns the backup of a database without writes, for one that was first used after the backup.
     pub fn empty_backup(database: u32) -> Vec<u8> {
+        let database = archived_as(database);
         let (mut out, mut history) = (Vec::new(), Vec::new());
         History::new().encode(&mut history);
         Message::FullBegin {
@@ -111,6 +112,7 @@ impl Replay {
             }
             Ok(())
         })?;
+        let database = archived_as(database);
         let (mut out, mut records) = (Vec::new(), records.into_iter().peekable());
         announce_origins(database, &self.history.origins, &mut announced, &mut out);
         if records.peek().is_some() && Mark::PackedJson.is_in(&self.history) {
@@ -171,6 +173,7 @@ impl Replay {
     pub fn goal(&self, database: u32) -> Vec<u8> {
         let held = Frontier::new(&self.history.vv, &self.history.origins);
         let mut out = Vec::new();
+        let database = archived_as(database);
         Message::Held { database, held }.encode(&mut out);
         out
     }

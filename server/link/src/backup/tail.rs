@@ -5,7 +5,7 @@
 //! continues the position, and says for which of them that is all.
 
 use super::error::BackupError;
-use super::frames::without_numbering;
+use super::frames::{archived_as, without_numbering};
 use super::position::{Head, Position};
 use super::users::SavedUsers;
 use crate::message::RecordsFrame;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use tandem_merge::effect::has_copies;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Dot, RecordHeader, Stamp};
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::log::{Class, LogReader};
 use tandem_store::{Database, Lsn, Place, Store};
 
@@ -67,7 +67,7 @@ pub struct Batch {
 struct Moment {
     ms: u64,
     /// The LSN that each reader has to reach.
-    ends: BTreeMap<u32, Lsn>,
+    ends: BTreeMap<StoredDatabase, Lsn>,
     /// The partitions that a shard served.
     served: BTreeSet<u32>,
 }
@@ -77,17 +77,17 @@ struct Moment {
 pub struct Tail {
     position: Position,
     /// Log readers, by the stored number of their database.
-    readers: BTreeMap<u32, LogReader>,
+    readers: BTreeMap<StoredDatabase, LogReader>,
     /// The moment that is to be complete next.
     next: Option<Moment>,
     complete: Moment,
     is_shard: bool,
     /// The stay of each partition that has a reader.
-    stays: BTreeMap<u32, u64>,
+    stays: BTreeMap<StoredDatabase, u64>,
     /// Number of steps so far. Each begins with another database, so that none starves.
     steps: usize,
     /// Stored numbers of the databases in which a rename or copy of a large collection was read.
-    referring: BTreeSet<u32>,
+    referring: BTreeSet<StoredDatabase>,
     is_reordered: bool,
 }
 
@@ -112,7 +112,9 @@ impl Tail {
 
     /// Continues from a position that includes what the other shards have contributed.
     pub fn resume(&mut self, position: Position) {
-        let is_same = |number: &u32| self.position.frontier(*number) == position.frontier(*number);
+        let is_same = |partition: &StoredDatabase| {
+            self.position.frontier(partition.0) == position.frontier(partition.0)
+        };
         self.readers.retain(|number, _| is_same(number));
         self.referring.retain(is_same);
         self.position = position;
@@ -133,7 +135,7 @@ impl Tail {
             // The current millisecond may still get records.
             ms: ms_of(now).saturating_sub(1),
             served: (0..store.count())
-                .filter(|it| self.is_shard && store.place(*it).is_served())
+                .filter(|it| self.is_shard && store.place(StoredDatabase(*it)).is_served())
                 .collect(),
             ends: store
                 .selectable()
@@ -153,7 +155,7 @@ impl Tail {
             }
             let (lsn, limit) = if self.is_shard {
                 let Some(read) = self.read_partition(database, out)? else {
-                    gaps.extend(moment.served.get(&database.number));
+                    gaps.extend(moment.served.get(&database.number.0));
                     continue;
                 };
                 read
@@ -206,13 +208,13 @@ impl Tail {
         if !self.readers.contains_key(&number)
             && self
                 .position
-                .frontier(number)
+                .frontier(number.0)
                 .lacks(&Frontier::of(database))
                 == 0
         {
             return Ok(Some((Lsn::MAX, end)));
         }
-        match self.read(database, number, out) {
+        match self.read(database, number.0, out) {
             // A copy that has left can be removed at any moment.
             Err(error) if !place.is_served() || matches!(error, BackupError::Gap(_)) => {
                 self.readers.remove(&number);
@@ -246,8 +248,8 @@ impl Tail {
             }
         };
         let (length, stop) = (out.len(), limit.min(reader.lsn() + STEP_BYTES));
-        announce_origins(number, &origins, &mut 0, out);
-        let mut frame = RecordsFrame::begin(out, number);
+        announce_origins(archived_as(number), &origins, &mut 0, out);
+        let mut frame = RecordsFrame::begin(out, archived_as(number));
         while reader.lsn() < stop
             && let Some(entry) = reader.next(limit)?
         {

@@ -14,6 +14,7 @@ use super::summary::{DatabaseSummary, Definition, State, Summary};
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::duplication::{Direction, Phase};
 
 /// Largest number of clusters that a catalog knows.
@@ -27,9 +28,9 @@ pub struct Flow {
     /// Name of the other cluster.
     pub remote: String,
     /// Number of the local database.
-    pub database: u32,
+    pub database: StoredDatabase,
     /// Number of the database in the other cluster.
-    pub target: u32,
+    pub target: StoredDatabase,
     /// Whether this cluster is the source.
     pub is_outgoing: bool,
 }
@@ -230,7 +231,7 @@ impl Catalog {
 
     fn summarise(&mut self, facts: &Facts) {
         let reports = || self.reports(facts);
-        let mut databases: BTreeMap<u32, DatabaseSummary> = BTreeMap::new();
+        let mut databases: BTreeMap<StoredDatabase, DatabaseSummary> = BTreeMap::new();
         for one in self.definitions.values() {
             let database = databases.entry(one.terms.database).or_default();
             database.edges.push(self.edge(one));
@@ -281,8 +282,9 @@ impl Catalog {
     /// Returns what a group can promise once all its instances have this catalog on disk.
     pub fn promise(&self) -> Promise {
         let databases = self.databases();
-        let pending = |number: &u32| Some((*number, self.pending_appointment(*number)?.ticket));
-        let members = |number: &u32| (*number, self.remote_members(*number));
+        let pending =
+            |number: &StoredDatabase| Some((*number, self.pending_appointment(*number)?.ticket));
+        let members = |number: &StoredDatabase| (*number, self.remote_members(*number));
         Promise {
             duplications: self.active().map(|one| one.id).collect(),
             members: databases.iter().map(members).collect(),

@@ -2,11 +2,12 @@
 //! data.
 
 use crate::message::{FullMode, Message, Verdict};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 
 /// Rewrites a message's database to `number`, the local database of the session. Returns `None` for a message that
 /// another cluster must not send.
-pub fn admit(mut message: Message<'_>, number: u32) -> Option<Message<'_>> {
+pub fn admit(mut message: Message<'_>, number: StoredDatabase) -> Option<Message<'_>> {
     match &mut message {
         Message::Hello(hello) => match (hello.kind, hello.databases.as_mut_slice()) {
             (LinkKind::Peer, [only]) => only.number = number,

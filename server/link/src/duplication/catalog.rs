@@ -12,8 +12,8 @@ use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::ServerId;
 use tandem_proto::status::duplication::{DefinitionKind, Direction, FailMode, Phase};
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// The duplications of a cluster.
 ///
@@ -38,7 +38,7 @@ pub struct Catalog {
     pub(super) identity: u64,
     pub(super) definitions: BTreeMap<u64, Definition>,
     pub(super) progress: BTreeMap<u64, DuplicationProgress>,
-    pub(super) appointments: BTreeMap<u32, Appointment>,
+    pub(super) appointments: BTreeMap<StoredDatabase, Appointment>,
 }
 
 /// An entry of the address book.
@@ -114,7 +114,7 @@ enum Row {
     Group(ServerId, GroupReport),
     Definition(Definition),
     Progress(u64, DuplicationProgress),
-    Appointment(u32, Appointment),
+    Appointment(StoredDatabase, Appointment),
     Binding(String, String),
 }
 
@@ -245,7 +245,7 @@ impl Catalog {
     }
 
     /// Stores an appointment unless one of at least the same rank is known.
-    pub(super) fn adopt(&mut self, database: u32, appointment: Appointment) {
+    pub(super) fn adopt(&mut self, database: StoredDatabase, appointment: Appointment) {
         let known = self.appointments.get(&database).map(Appointment::rank);
         if known < Some(appointment.rank()) {
             self.appointments.insert(database, appointment);
@@ -277,24 +277,24 @@ impl Catalog {
     }
 
     /// Returns the duplications of a database that were not removed.
-    pub(super) fn active_in(&self, database: u32) -> impl Iterator<Item = &Definition> {
+    pub(super) fn active_in(&self, database: StoredDatabase) -> impl Iterator<Item = &Definition> {
         self.active()
             .filter(move |one| one.terms.database == database)
     }
 
     /// Returns the numbers of the databases that have a duplication.
-    pub fn databases(&self) -> BTreeSet<u32> {
+    pub fn databases(&self) -> BTreeSet<StoredDatabase> {
         self.active().map(|one| one.terms.database).collect()
     }
 
     /// Whether a database has a duplication with this cluster.
-    pub fn shares(&self, database: u32, remote: &str) -> bool {
+    pub fn shares(&self, database: StoredDatabase, remote: &str) -> bool {
         self.active_in(database)
             .any(|one| one.terms.remote == remote)
     }
 
     /// Whether a database has a duplication in both directions.
-    pub(super) fn is_exchanged(&self, database: u32) -> bool {
+    pub(super) fn is_exchanged(&self, database: StoredDatabase) -> bool {
         self.active_in(database)
             .any(|one| one.terms.direction == Direction::Both)
     }

@@ -6,8 +6,8 @@ use super::facts::Facts;
 use super::summary::{Definition, State};
 use crate::reservations::Frontier;
 use std::collections::BTreeSet;
-use tandem_proto::ServerId;
 use tandem_proto::status::duplication::{DefinitionKind, Direction, FailMode, Phase, Terms};
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// A change of the catalog.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,13 +30,13 @@ pub enum Command {
         initial_writer: Option<String>,
     },
     /// Moves the duplication with this database and id to `Log`, `Paused` or `Removed`.
-    Change(u32, u64, Phase),
+    Change(StoredDatabase, u64, Phase),
     /// Sets the fail mode of the duplication with this database and id.
-    FailMode(u32, u64, FailMode),
+    FailMode(StoredDatabase, u64, FailMode),
     /// Appoints the cluster that accepts writes.
     Writer {
         /// Number of the database.
-        database: u32,
+        database: StoredDatabase,
         /// Name of the cluster; `None` for all.
         cluster: Option<String>,
         /// Whether the new writer opens without waiting for the others.
@@ -69,10 +69,10 @@ pub enum CommandError {
     #[error(
         "TRYAGAIN the shard of partition {0} has not reported to the gateway; repeat the command"
     )]
-    Unreported(u32),
+    Unreported(StoredDatabase),
     /// The database has no duplication with this id.
     #[error("ERR duplication {1} is not found in database {0}")]
-    NotFound(u32, u64),
+    NotFound(StoredDatabase, u64),
 }
 
 macro_rules! refuse {
@@ -249,7 +249,7 @@ impl Catalog {
                 known.join(", ")
             );
         }
-        if database >= facts.database_count {
+        if !database.is_among(facts.database_count) {
             refuse!(
                 "database {database} does not exist in {}, which has {}; raise `databases`",
                 self.name,
@@ -283,13 +283,22 @@ impl Catalog {
         Ok(())
     }
 
-    fn definition_mut(&mut self, database: u32, id: u64) -> Result<&mut Definition, CommandError> {
+    fn definition_mut(
+        &mut self,
+        database: StoredDatabase,
+        id: u64,
+    ) -> Result<&mut Definition, CommandError> {
         let one = self.definitions.get_mut(&id);
         let one = one.filter(|one| one.terms.database == database);
         one.ok_or(CommandError::NotFound(database, id))
     }
 
-    fn change(&mut self, database: u32, id: u64, phase: Phase) -> Result<(), CommandError> {
+    fn change(
+        &mut self,
+        database: StoredDatabase,
+        id: u64,
+        phase: Phase,
+    ) -> Result<(), CommandError> {
         let one = self.definition_mut(database, id)?;
         one.state = match phase {
             Phase::Removed => State::Removed,
@@ -304,7 +313,7 @@ impl Catalog {
 
     fn switch_over(
         &mut self,
-        database: u32,
+        database: StoredDatabase,
         cluster: Option<&str>,
         is_forced: bool,
         facts: &Facts,

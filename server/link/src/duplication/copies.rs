@@ -25,6 +25,7 @@ use crate::reservations::Frontier;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::{Dot, Effect, EffectReader, RecordHeader};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::duplication::{Direction, Phase, Terms};
 use tandem_store::Database;
 use tandem_store::log::{Class, LogReader};
@@ -88,7 +89,7 @@ fn read_surplus(database: &Database, there: &Frontier) -> Result<Surplus, Backup
 }
 
 /// Returns the surplus that a side has reported for the duplication with these ids.
-fn reported(holdings: &Holdings, database: u32, ids: (u64, u64)) -> Option<Surplus> {
+fn reported(holdings: &Holdings, database: StoredDatabase, ids: (u64, u64)) -> Option<Surplus> {
     let mut all = holdings.get(&database)?.comparisons.iter();
     all.find(|one| one.ids == ids).map(|one| one.surplus)
 }

@@ -6,7 +6,7 @@ use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Origin;
-use tandem_proto::{ServerId, ShardId};
+use tandem_proto::{ServerId, ShardId, StoredDatabase};
 
 /// Contents of one database of a gateway.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,7 +43,7 @@ pub enum Surplus {
 }
 
 /// Contents of the databases that are in use, by number. A sharded cluster lists each partition that it can reach.
-pub type Holdings = BTreeMap<u32, Holding>;
+pub type Holdings = BTreeMap<StoredDatabase, Holding>;
 
 /// The shards of a cluster, as far as an instance knows them.
 #[derive(Debug, Clone, Default)]
@@ -51,7 +51,7 @@ pub struct Sharding {
     /// Id of the shard map.
     pub id: String,
     /// The shard that serves each partition. A partition is missing while that is unknown.
-    pub owners: BTreeMap<u32, ShardId>,
+    pub owners: BTreeMap<StoredDatabase, ShardId>,
     /// Server ids of the masters, by shard.
     pub masters: BTreeMap<ShardId, BTreeSet<ServerId>>,
     /// Reports of the groups of other shards, by server id.
@@ -92,13 +92,17 @@ impl Facts {
     }
 
     /// Like [`applied`], but returns `None` for a partition whose contents are unknown.
-    pub(super) fn known<'h>(&self, holdings: &'h Holdings, database: u32) -> Option<&'h Frontier> {
+    pub(super) fn known<'h>(
+        &self,
+        holdings: &'h Holdings,
+        database: StoredDatabase,
+    ) -> Option<&'h Frontier> {
         let is_known = self.sharding.is_none() || holdings.contains_key(&database);
         is_known.then(|| applied(holdings, database))
     }
 
     /// Returns the server ids of the masters that serve a partition.
-    pub(super) fn masters_of(&self, partition: u32) -> Option<&BTreeSet<ServerId>> {
+    pub(super) fn masters_of(&self, partition: StoredDatabase) -> Option<&BTreeSet<ServerId>> {
         let sharding = self.sharding.as_ref()?;
         sharding.masters.get(sharding.owners.get(&partition)?)
     }
@@ -112,7 +116,7 @@ impl Facts {
 }
 
 /// Returns the applied records of a database; none if it is not in use.
-pub(super) fn applied(holdings: &Holdings, database: u32) -> &Frontier {
+pub(super) fn applied(holdings: &Holdings, database: StoredDatabase) -> &Frontier {
     holdings
         .get(&database)
         .map_or(Frontier::nothing(), |holding| &holding.applied)

@@ -4,7 +4,7 @@ use super::summary::Ticket;
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// The state of a group, on which other clusters rely.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,10 +12,10 @@ pub struct GroupReport {
     /// Parts of the catalog that every instance of the group has on disk.
     pub promise: Promise,
     /// Contents of the databases that the promise lists as closed.
-    pub closed_at: BTreeMap<u32, Frontier>,
+    pub closed_at: BTreeMap<StoredDatabase, Frontier>,
     /// In a shard: for each of those databases, its number of moves and whether the shard serves it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub stays: BTreeMap<u32, Stay>,
+    pub stays: BTreeMap<StoredDatabase, Stay>,
     /// Name of an instance or peer that has no link to the primary.
     pub missing: Option<String>,
 }
@@ -26,14 +26,14 @@ pub struct Promise {
     /// Duplications for which log is kept.
     pub(super) duplications: BTreeSet<u64>,
     /// Groups of other clusters that count as members, by database.
-    pub(super) members: BTreeMap<u32, BTreeSet<ServerId>>,
+    pub(super) members: BTreeMap<StoredDatabase, BTreeSet<ServerId>>,
     /// Databases that are closed for a switchover in progress.
-    pub(super) closed: BTreeMap<u32, Ticket>,
+    pub(super) closed: BTreeMap<StoredDatabase, Ticket>,
 }
 
 impl Promise {
     /// Returns the databases that are closed for a switchover in progress.
-    pub fn closed(&self) -> impl Iterator<Item = u32> {
+    pub fn closed(&self) -> impl Iterator<Item = StoredDatabase> {
         self.closed.keys().copied()
     }
 }

@@ -19,8 +19,8 @@ use super::catalog::{Catalog, DuplicationProgress};
 use super::summary::{Appointment, Definition, State, Summary};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::ServerId;
 use tandem_proto::status::duplication::Direction;
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// The part of the gateway's catalog that the other shards store. It omits the address book with its secret keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -31,7 +31,7 @@ pub struct SharedCatalog {
     summaries: BTreeMap<String, Summary>,
     definitions: BTreeMap<u64, Definition>,
     progress: BTreeMap<u64, DuplicationProgress>,
-    appointments: BTreeMap<u32, Appointment>,
+    appointments: BTreeMap<StoredDatabase, Appointment>,
 }
 
 impl Catalog {

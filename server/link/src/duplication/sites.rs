@@ -5,8 +5,8 @@ use super::facts::Facts;
 use super::summary::{Definition, State};
 use crate::reservations::Frontier;
 use std::collections::BTreeSet;
-use tandem_proto::ServerId;
 use tandem_proto::status::duplication::{Direction, Phase};
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// A duplication that streams the writes of a local database to another cluster.
 #[derive(Debug, Clone, Copy)]
@@ -16,7 +16,7 @@ pub struct Outlet<'c> {
     /// Name of the other cluster.
     pub remote: &'c str,
     /// Number of the local database.
-    pub database: u32,
+    pub database: StoredDatabase,
     /// Records that are durable in the other cluster.
     pub confirmed: &'c Frontier,
     /// Unix milliseconds since which records are pending and none was confirmed.
@@ -25,7 +25,7 @@ pub struct Outlet<'c> {
 
 impl Catalog {
     /// Iterates over the databases into which another cluster may send records now.
-    pub fn receiving(&self) -> impl Iterator<Item = u32> {
+    pub fn receiving(&self) -> impl Iterator<Item = StoredDatabase> {
         let receiving = self.active().filter(|one| self.directions(one).1);
         receiving.map(|one| one.terms.database)
     }
@@ -45,7 +45,7 @@ impl Catalog {
     pub fn unused<'c>(
         &'c self,
         facts: &'c Facts,
-    ) -> impl Iterator<Item = (u32, &'c BTreeSet<ServerId>)> {
+    ) -> impl Iterator<Item = (StoredDatabase, &'c BTreeSet<ServerId>)> {
         self.active().filter_map(|one| {
             let terms = &one.terms;
             let there = facts.known(facts.remotes.get(&terms.remote)?, terms.target)?;
@@ -59,7 +59,7 @@ impl Catalog {
     }
 
     /// Returns the groups of another cluster that write to one of its databases.
-    pub fn writers_in(&self, remote: &str, target: u32) -> Option<&BTreeSet<ServerId>> {
+    pub fn writers_in(&self, remote: &str, target: StoredDatabase) -> Option<&BTreeSet<ServerId>> {
         let masters = self.node((remote, target))?.masters.as_ref();
         masters.or_else(|| Some(&self.summaries.get(remote)?.groups))
     }

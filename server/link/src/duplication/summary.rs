@@ -3,8 +3,8 @@
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::ServerId;
 use tandem_proto::status::duplication::Terms;
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// Maximum rates per second at which a cluster wants to receive each database; 0 for no limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ pub struct Summary {
     /// Describes an instance that is not connected.
     pub(super) obstacle: Option<String>,
     /// Databases that are or were duplicated.
-    pub(super) databases: BTreeMap<u32, DatabaseSummary>,
+    pub(super) databases: BTreeMap<StoredDatabase, DatabaseSummary>,
 }
 
 impl Summary {

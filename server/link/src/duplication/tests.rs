@@ -9,7 +9,7 @@ use crate::message::{FullMode, Message, Verdict, Welcome, WelcomeDatabase};
 use std::collections::BTreeSet;
 use tandem_merge::{Origins, VersionVector};
 use tandem_proto::status::duplication::Phase;
-use tandem_proto::{Epoch, InstanceId, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
 use world::{NAMES, World};
 
 /// Settles the world, and returns the phase and the reason of a duplication.
@@ -22,7 +22,7 @@ fn outcome(world: &mut World, cluster: usize, id: u64) -> (Phase, String) {
 
 /// Removes a duplication of database 0.
 fn remove(world: &mut World, at: usize, id: u64) {
-    let command = Command::Change(0, id, Phase::Removed);
+    let command = Command::Change(StoredDatabase(0), id, Phase::Removed);
     world.run(at, command).unwrap();
 }
 
@@ -33,9 +33,12 @@ fn members_of_a_chain_are_known_everywhere_and_only_in_their_database() {
     world.duplicate((1, 3), (2, 1), false);
     assert_eq!(outcome(&mut world, 0, id), (Phase::Log, String::new()));
     let members = |at: usize, database| world.instances[at].catalog.remote_members(database);
-    assert_eq!(members(1, 0), [3, 4].map(ServerId).into());
-    assert_eq!(members(4, 1), [1, 2, 3].map(ServerId).into());
-    assert_eq!(members(4, 0), [].into());
+    assert_eq!(members(1, StoredDatabase(0)), [3, 4].map(ServerId).into());
+    assert_eq!(
+        members(4, StoredDatabase(1)),
+        [1, 2, 3].map(ServerId).into()
+    );
+    assert_eq!(members(4, StoredDatabase(0)), [].into());
 }
 
 #[test]
@@ -128,17 +131,29 @@ fn another_cluster_can_neither_discard_data_nor_reach_other_databases() {
         }))
     };
     assert_eq!(
-        admit(welcome(256, FullMode::Merge), 3),
-        Some(welcome(3, FullMode::Merge))
+        admit(
+            welcome(StoredDatabase(256), FullMode::Merge),
+            StoredDatabase(3)
+        ),
+        Some(welcome(StoredDatabase(3), FullMode::Merge))
     );
-    assert_eq!(admit(welcome(3, FullMode::Overwrite), 3), None);
+    assert_eq!(
+        admit(
+            welcome(StoredDatabase(3), FullMode::Overwrite),
+            StoredDatabase(3)
+        ),
+        None
+    );
     let (clock_ms, all) = (0, Box::default());
-    assert_eq!(admit(Message::Reservations { clock_ms, all }, 3), None);
+    assert_eq!(
+        admit(Message::Reservations { clock_ms, all }, StoredDatabase(3)),
+        None
+    );
 }
 
 fn appoint(world: &mut World, at: usize, cluster: usize, is_forced: bool) -> bool {
     let command = Command::Writer {
-        database: 0,
+        database: StoredDatabase(0),
         cluster: Some(NAMES[cluster].into()),
         is_forced,
     };

@@ -4,11 +4,11 @@ use super::catalog::Catalog;
 use super::facts::Facts;
 use super::summary::{DatabaseSummary, Definition, Edge, State, Summary};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::ServerId;
 use tandem_proto::status::duplication::{Direction, Terms};
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// A database of a cluster.
-pub(super) type Node<'c> = (&'c str, u32);
+pub(super) type Node<'c> = (&'c str, StoredDatabase);
 
 pub(super) fn far_end(terms: &Terms) -> Node<'_> {
     (&terms.remote, terms.target)
@@ -78,7 +78,7 @@ impl Catalog {
     }
 
     /// Returns the databases of other clusters that exchange writes with a local one in both directions.
-    pub(super) fn co_writers(&self, database: u32) -> BTreeSet<Node<'_>> {
+    pub(super) fn co_writers(&self, database: StoredDatabase) -> BTreeSet<Node<'_>> {
         self.reach((&self.name, database), |cluster, edge| {
             edge.definition.terms.direction == Direction::Both && self.is_agreed(cluster, edge)
         })
@@ -86,7 +86,7 @@ impl Catalog {
 
     /// Returns the groups of other clusters whose writes arrive in a database. They are members in
     /// the sense of rules 9 to 11.
-    pub fn remote_members(&self, database: u32) -> BTreeSet<ServerId> {
+    pub fn remote_members(&self, database: StoredDatabase) -> BTreeSet<ServerId> {
         self.members_of((&self.name, database))
     }
 
@@ -208,7 +208,7 @@ impl Catalog {
 
     /// Whether a backup of database `saved` may be restored into a local database. Records must not move to an
     /// unrelated database, for the reason given at `check_histories`.
-    pub fn may_restore(&self, saved: u32, database: u32) -> bool {
+    pub fn may_restore(&self, saved: StoredDatabase, database: StoredDatabase) -> bool {
         let mut targets = self
             .active_in(database)
             .map(|one| one.terms.target)

@@ -20,12 +20,17 @@ use super::facts::{Facts, applied};
 use super::summary::{Appointment, Ticket};
 use super::topology::far_end;
 use crate::reservations::Frontier;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::duplication::{Direction, Phase, WriterStatus};
 
 impl Catalog {
     /// Whether an instance has to refuse writes to a database. `holds` says whether the instance has reached a
     /// frontier.
-    pub fn is_closed(&self, database: u32, holds: impl FnOnce(&Frontier) -> bool) -> bool {
+    pub fn is_closed(
+        &self,
+        database: StoredDatabase,
+        holds: impl FnOnce(&Frontier) -> bool,
+    ) -> bool {
         let mut duplications = self.active_in(database);
         duplications.any(|one| one.terms.direction == Direction::In)
             || self.writer(database).is_some_and(|name| name != self.name)
@@ -41,7 +46,7 @@ impl Catalog {
     }
 
     /// Returns the cluster that accepts writes, or will after a switchover; `None` for all.
-    pub(super) fn writer(&self, database: u32) -> Option<&str> {
+    pub(super) fn writer(&self, database: StoredDatabase) -> Option<&str> {
         match self.appointments.get(&database) {
             Some(appointment) => appointment.writer.as_deref(),
             None => self.presumed_writer(database),
@@ -52,7 +57,7 @@ impl Catalog {
     ///
     /// The appointment of a cluster that had started with this one, or with its predecessor, closes the database even
     /// if the duplication cannot start. It never opens it, because the summary may be old.
-    fn presumed_writer(&self, database: u32) -> Option<&str> {
+    fn presumed_writer(&self, database: StoredDatabase) -> Option<&str> {
         let exchanges = || {
             let all = self.active_in(database);
             all.filter(|one| one.terms.direction == Direction::Both)
@@ -68,7 +73,7 @@ impl Catalog {
     }
 
     /// Appoints the presumed writer, once no other appointment can be on its way.
-    fn confirm_presumed_writer(&mut self, database: u32, facts: &Facts) {
+    fn confirm_presumed_writer(&mut self, database: StoredDatabase, facts: &Facts) {
         if self.appointments.contains_key(&database) {
             return;
         }
@@ -91,14 +96,14 @@ impl Catalog {
     }
 
     /// Whether a cluster is this one, or exchanges a database with it in both directions.
-    pub(super) fn is_co_writer(&self, database: u32, name: &str) -> bool {
+    pub(super) fn is_co_writer(&self, database: StoredDatabase, name: &str) -> bool {
         name == self.name || self.co_writers(database).iter().any(|node| node.0 == name)
     }
 
     /// Appoints a writer, with an epoch above all known ones.
     pub(super) fn appoint(
         &mut self,
-        database: u32,
+        database: StoredDatabase,
         writer: Option<&str>,
         is_forced: bool,
         facts: &Facts,
@@ -123,7 +128,11 @@ impl Catalog {
 
     /// Returns the obstacle that would keep a switchover from completing. The switchover must not begin if there is
     /// one.
-    pub(super) fn switchover_obstacle(&self, database: u32, facts: &Facts) -> Option<String> {
+    pub(super) fn switchover_obstacle(
+        &self,
+        database: StoredDatabase,
+        facts: &Facts,
+    ) -> Option<String> {
         let mut nodes = self
             .co_writers(database)
             .into_iter()
@@ -141,7 +150,7 @@ impl Catalog {
     }
 
     /// Describes a duplication of a local database that should stream in both directions but does not.
-    pub(super) fn interruption(&self, database: u32, facts: &Facts) -> Option<String> {
+    pub(super) fn interruption(&self, database: StoredDatabase, facts: &Facts) -> Option<String> {
         let duplications = self.active_in(database);
         for one in duplications.filter(|one| one.terms.direction == Direction::Both) {
             let remote = &one.terms.remote;
@@ -163,7 +172,7 @@ impl Catalog {
     }
 
     /// Adopts the appointments of other clusters, and completes one that names this cluster.
-    pub(super) fn advance_writer(&mut self, database: u32, facts: &Facts) {
+    pub(super) fn advance_writer(&mut self, database: StoredDatabase, facts: &Facts) {
         let others = self.co_writers(database).into_iter();
         let known = others.filter_map(|node| self.node(node)?.appointment.as_ref());
         let before = self.appointments.get(&database).map(|one| one.ticket);
@@ -195,21 +204,25 @@ impl Catalog {
     }
 
     /// Whether no duplication has brought the data of the other writers yet.
-    fn is_starting(&self, database: u32) -> bool {
+    fn is_starting(&self, database: StoredDatabase) -> bool {
         let mut exchanges = self
             .active_in(database)
             .filter(|one| one.terms.direction == Direction::Both);
         exchanges.all(|one| self.phase(one.id) != Phase::Log)
     }
 
-    pub(super) fn pending_appointment(&self, database: u32) -> Option<&Appointment> {
+    pub(super) fn pending_appointment(&self, database: StoredDatabase) -> Option<&Appointment> {
         let appointment = self.appointments.get(&database);
         appointment.filter(|one| one.opens_at.is_none())
     }
 
     /// Returns the last writes of all clusters except the appointed one, or the name of a cluster that
     /// has not closed the database yet.
-    fn last_writes(&self, database: u32, appointment: &Appointment) -> Result<Frontier, &str> {
+    fn last_writes(
+        &self,
+        database: StoredDatabase,
+        appointment: &Appointment,
+    ) -> Result<Frontier, &str> {
         let mut all = Frontier::default();
         let nodes = self.co_writers(database).into_iter();
         let nodes = nodes.chain([(self.name.as_str(), database)]);
@@ -226,7 +239,7 @@ impl Catalog {
     }
 
     /// Returns the last writes of this cluster, once all its groups have closed the database.
-    pub(super) fn closed_at(&self, database: u32, facts: &Facts) -> Option<Frontier> {
+    pub(super) fn closed_at(&self, database: StoredDatabase, facts: &Facts) -> Option<Frontier> {
         let ticket = self.pending_appointment(database)?.ticket;
         let (mut all, mut latest) = (Frontier::default(), None);
         for report in self.reports(facts) {
@@ -238,7 +251,7 @@ impl Catalog {
         latest.is_none_or(|stay| stay.is_served).then_some(all)
     }
 
-    pub(super) fn writer_status(&self, database: u32) -> WriterStatus {
+    pub(super) fn writer_status(&self, database: StoredDatabase) -> WriterStatus {
         let waits_for = self.pending_appointment(database).map(|appointment| {
             let awaited = match self.last_writes(database, appointment) {
                 Ok(_) => "waiting for the last writes to reach the new writer".to_owned(),

@@ -9,7 +9,7 @@ use crate::session::hearing::{Hearing, LeaderLink};
 use crate::session::milestone::Extent;
 use std::sync::Arc;
 use tandem_proto::status::quorum::{Ballot, Charter, ElectionTiming, Stamp, Term};
-use tandem_proto::{Epoch, InstanceId};
+use tandem_proto::{Epoch, InstanceId, StoredDatabase};
 use tandem_store::{Lsn, Store};
 
 /// Longest interval between two steps of an elector.
@@ -89,7 +89,7 @@ pub struct Facts {
     pub(super) link: Option<LeaderLink>,
     pub(super) logs: Vec<LogEnd>,
     /// The databases that are missing from `logs`, because a write holds their lock.
-    pub(super) busy: Vec<u32>,
+    pub(super) busy: Vec<StoredDatabase>,
     /// Number of records in all databases, when none was last busy.
     pub(super) records: u64,
     pub(super) is_partitioned: bool,

@@ -11,8 +11,8 @@ use crate::session::endpoint::is_same_process;
 use crate::session::hearing::Stage;
 use crate::session::milestone::{Extent, Milestone};
 use std::collections::BTreeMap;
-use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::Term;
+use tandem_proto::{InstanceId, StoredDatabase};
 
 /// Number of instances above which those that have left the group are forgotten.
 const INSTANCES_KEPT: usize = 8;
@@ -31,7 +31,7 @@ pub(super) struct Witness {
     pub(super) milestones: BTreeMap<InstanceId, Vec<Milestone>>,
     /// Whether they have changed by more than a routine count of records since they were stored.
     pub(super) has_news: bool,
-    samples: BTreeMap<u32, Sample>,
+    samples: BTreeMap<StoredDatabase, Sample>,
     /// The run and the synced term of the samples. Records may be discarded when either changes.
     sampled: (u64, Term),
     /// The latest term for which the standing is right again, because this process has caught up or stored its doubt.

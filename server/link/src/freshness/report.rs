@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use tandem_merge::codec::{DecodeError, Reader, put_varint};
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// Interval between the questions on a link.
 pub const QUESTION_PERIOD_MS: u64 = 1_000;
@@ -17,7 +17,7 @@ pub enum Scope {
     /// All databases, as between the instances of one cluster.
     All,
     /// One database, as between clusters.
-    Database(u32),
+    Database(StoredDatabase),
 }
 
 impl Scope {
@@ -95,7 +95,7 @@ impl Report {
         for ((scope, group), age_ms) in &self.ages_ms {
             let scope = match scope {
                 Scope::All => 0,
-                Scope::Database(number) => u64::from(*number) + 1,
+                Scope::Database(number) => u64::from(number.0) + 1,
             };
             put_varint(out, scope);
             put_varint(out, group.0.into());
@@ -117,7 +117,9 @@ impl Report {
         };
         for _ in 0..take_count(r)? {
             let number = r.varint32("scope")?.checked_sub(1);
-            let scope = number.map_or(Scope::All, Scope::Database);
+            let scope = number
+                .map(StoredDatabase)
+                .map_or(Scope::All, Scope::Database);
             let group = ServerId(r.varint32("server id")?);
             report.ages_ms.insert((scope, group), r.varint("age")?);
         }

@@ -5,7 +5,7 @@ use crate::clock::Now;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tandem_merge::Origin;
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// Marks a group as one that receives writes, until it is dropped.
 #[derive(Debug)]
@@ -103,7 +103,7 @@ impl Table {
     /// has passed on. If not, it counts for the cut-off itself, even if it is a hub and no member.
     pub fn absence(
         &mut self,
-        (database, members): (u32, &[ServerId]),
+        (database, members): (StoredDatabase, &[ServerId]),
         own: Origin,
         presence_ms: u64,
         now: Now,
@@ -188,15 +188,25 @@ mod tests {
         ask(&mut hub, (B, &mut b), Scope::All, 1_000);
         ask(&mut a, (HUB, &mut hub), Scope::All, 9_000);
         assert_eq!(a.age_ms(Scope::All, HUB, at(10_000)), Some(1_000));
-        assert_eq!(a.age_ms(Scope::Database(3), B, at(10_000)), Some(9_000));
+        assert_eq!(
+            a.age_ms(Scope::Database(StoredDatabase(3)), B, at(10_000)),
+            Some(9_000)
+        );
     }
 
     #[test]
     fn a_link_between_clusters_speaks_only_of_its_database() {
         let [mut a, mut b] = std::array::from_fn(|_| Table::default());
-        b.note_held(Scope::Database(4), HUB, 900);
-        ask(&mut a, (B, &mut b), Scope::Database(3), 1_000);
-        let ages = |group| [3, 4].map(|it| a.age_ms(Scope::Database(it), group, at(1_000)));
+        b.note_held(Scope::Database(StoredDatabase(4)), HUB, 900);
+        ask(
+            &mut a,
+            (B, &mut b),
+            Scope::Database(StoredDatabase(3)),
+            1_000,
+        );
+        let ages = |group| {
+            [3, 4].map(|it| a.age_ms(Scope::Database(StoredDatabase(it)), group, at(1_000)))
+        };
         assert_eq!((ages(B), ages(HUB)), ([Some(0), None], [None, None]));
     }
 
@@ -206,7 +216,9 @@ mod tests {
         let _to_hub = a.begin_sending(HUB);
         let to_b = hub.begin_sending(B);
         let cut_off_ms = |a: &mut Table, ms| {
-            let absence = a.absence((0, &[A, B]), origin(A), 5_000, at(ms)).unwrap();
+            let absence = a
+                .absence((StoredDatabase(0), &[A, B]), origin(A), 5_000, at(ms))
+                .unwrap();
             assert_eq!(absence.present, [A]);
             absence.cut_off_ms
         };
@@ -225,7 +237,7 @@ mod tests {
     fn a_new_primary_does_not_know_what_its_predecessor_has_sent() {
         let mut a = Table::default();
         a.report(Scope::All, None, at(1_000));
-        let absence = a.absence((0, &[A, B]), origin(A), 5_000, at(8_000));
+        let absence = a.absence((StoredDatabase(0), &[A, B]), origin(A), 5_000, at(8_000));
         assert_eq!(absence.unwrap().cut_off_ms, 8_000);
     }
 }

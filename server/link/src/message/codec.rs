@@ -12,6 +12,7 @@ use crate::proof::{Challenge, PROOFS_MAX, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, SparseVector};
+use tandem_proto::StoredDatabase;
 use tandem_store::Lsn;
 
 /// Type bytes. Their numbers are never reused.
@@ -280,7 +281,7 @@ impl Message<'_> {
             kind::WELCOME => Message::Welcome(Box::new(take_welcome(r)?)),
             kind::REFUSE => Message::Refuse(take_refusal(r)?),
             kind::ORIGINS => {
-                let database = r.varint32("database")?;
+                let database = take_database(r)?;
                 let first = r.varint32("first origin")?;
                 let count = r.varint("origin count")?;
                 if count.saturating_add(first.into()) > ORIGINS_MAX as u64 {
@@ -296,7 +297,7 @@ impl Message<'_> {
                 }
             }
             kind::RECORDS => {
-                let database = r.varint32("database")?;
+                let database = take_database(r)?;
                 let lsn = Lsn(r.fixed64("lsn")?);
                 return Ok(Message::Records {
                     database,
@@ -306,7 +307,7 @@ impl Message<'_> {
             }
             kind::PUBLICATION => {
                 return Ok(Message::Publication {
-                    database: r.varint32("database")?,
+                    database: take_database(r)?,
                     publisher: r.fixed64("publisher")?,
                     number: r.varint("number")?,
                     is_sharded: r.byte("sharded")? != 0,
@@ -315,19 +316,19 @@ impl Message<'_> {
                 });
             }
             kind::HEAD => Message::Head {
-                database: r.varint32("database")?,
+                database: take_database(r)?,
                 lsn: Lsn(r.varint("lsn")?),
                 head: Lsn(r.varint("head")?),
                 rows: take_rows(r)?,
             },
             kind::ACK => Message::Ack(Ack {
-                database: r.varint32("database")?,
+                database: take_database(r)?,
                 applied: take_rows(r)?,
                 applied_lsn: Lsn(r.varint("applied lsn")?),
                 durable_lsn: Lsn(r.varint("durable lsn")?),
             }),
             kind::HELD => Message::Held {
-                database: r.varint32("database")?,
+                database: take_database(r)?,
                 held: Frontier::decode(r)?,
             },
             kind::RESERVATIONS => Message::Reservations {
@@ -368,7 +369,7 @@ impl Message<'_> {
 fn take_audit<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageError> {
     Ok(match which {
         kind::AUDIT_QUESTION => Message::AuditQuestion {
-            database: r.varint32("database")?,
+            database: take_database(r)?,
             question: r.rest(),
         },
         _ => Message::AuditAnswer { answer: r.rest() },
@@ -387,7 +388,7 @@ fn take_quorum(which: u8, r: &mut Reader<'_>) -> Result<Message<'static>, Decode
             asked_ms: r.varint("asked clock")?,
         },
         _ => Message::Committed {
-            database: r.varint32("database")?,
+            database: take_database(r)?,
             lsn: Lsn(r.varint("lsn")?),
         },
     })
@@ -400,7 +401,7 @@ fn take_full<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageEr
     ) {
         return Err(MessageError::Type(which));
     }
-    let database = r.varint32("database")?;
+    let database = take_database(r)?;
     Ok(match which {
         kind::FULL_BEGIN => Message::FullBegin {
             database,
@@ -449,9 +450,13 @@ fn tagged(out: &mut Vec<u8>, which: u8) -> &mut Vec<u8> {
     out
 }
 
-fn start(out: &mut Vec<u8>, which: u8, database: u32) {
+fn start(out: &mut Vec<u8>, which: u8, database: StoredDatabase) {
     out.push(which);
-    put_varint(out, u64::from(database));
+    put_varint(out, u64::from(database.0));
+}
+
+fn take_database(r: &mut Reader<'_>) -> Result<StoredDatabase, DecodeError> {
+    r.varint32("database").map(StoredDatabase)
 }
 
 fn put_rows(rows: &Rows, out: &mut Vec<u8>) {

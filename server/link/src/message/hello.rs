@@ -4,7 +4,7 @@ use crate::earlier::Version;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
-use tandem_proto::{Epoch, InstanceId, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
 
 /// Treatment of the receiver's existing state in a full resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub enum FullMode {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HelloDatabase {
     /// Number of the database, as in `SELECT`.
-    pub number: u32,
+    pub number: StoredDatabase,
     /// The receiver's table of origins.
     pub origins: Origins,
     /// The receiver's version vector, with holes.
@@ -194,7 +194,7 @@ pub enum Verdict {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WelcomeDatabase {
     /// Number of the database, as in `SELECT`.
-    pub number: u32,
+    pub number: StoredDatabase,
     /// The source's table of origins.
     pub origins: Origins,
     /// Version vector of the source.

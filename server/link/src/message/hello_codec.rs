@@ -10,7 +10,7 @@ use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 
 // The flags of a hello. The other five bits belong to its version.
 const BY_HAND: u8 = 1;
@@ -85,7 +85,7 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
     put_prefixed(out, &hello.password);
     put_varint(out, hello.databases.len() as u64);
     for database in &hello.databases {
-        put_varint(out, u64::from(database.number));
+        put_varint(out, u64::from(database.number.0));
         database.origins.encode(out);
         database.vv.encode(out);
         out.push(database.requested_resync.map_or(0, mode_byte));
@@ -168,8 +168,8 @@ fn take_database_count(r: &mut Reader<'_>) -> Result<u64, DecodeError> {
 
 /// Reads the number, origins and version vector of a database. Every row must refer to an origin in
 /// the table.
-fn take_held(r: &mut Reader<'_>) -> Result<(u32, Origins, VersionVector), DecodeError> {
-    let number = r.varint32("database")?;
+fn take_held(r: &mut Reader<'_>) -> Result<(StoredDatabase, Origins, VersionVector), DecodeError> {
+    let number = StoredDatabase(r.varint32("database")?);
     let origins = Origins::decode(r)?;
     let vv = VersionVector::decode(r, origins.len())?;
     Ok((number, origins, vv))
@@ -184,7 +184,7 @@ pub(super) fn put_welcome(welcome: &Welcome, out: &mut Vec<u8>) {
     put_varint(out, u64::from(welcome.port));
     put_varint(out, welcome.databases.len() as u64);
     for database in &welcome.databases {
-        put_varint(out, u64::from(database.number));
+        put_varint(out, u64::from(database.number.0));
         database.origins.encode(out);
         database.vv.encode(out);
         match &database.verdict {

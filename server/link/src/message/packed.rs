@@ -3,6 +3,7 @@
 use super::codec::kind;
 use super::frame::{close_frame, open_frame};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
+use tandem_proto::StoredDatabase;
 use tandem_store::Lsn;
 
 /// Encoder for a [`Message::Records`](super::Message::Records) frame.
@@ -16,10 +17,10 @@ pub struct RecordsFrame {
 
 impl RecordsFrame {
     /// Begins a frame at the end of `out`.
-    pub fn begin(out: &mut Vec<u8>, database: u32) -> Self {
+    pub fn begin(out: &mut Vec<u8>, database: StoredDatabase) -> Self {
         let at = open_frame(out);
         out.push(kind::RECORDS);
-        put_varint(out, u64::from(database));
+        put_varint(out, u64::from(database.0));
         let lsn_at = out.len();
         out.extend_from_slice(&[0; 8]);
         Self {

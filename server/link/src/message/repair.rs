@@ -1,6 +1,7 @@
 //! The two messages of a repair. They have a connection of their own, on which the request takes the place of a hello.
 
 use tandem_merge::codec::{Reader, put_prefixed, put_varint};
+use tandem_proto::StoredDatabase;
 
 use super::MessageError;
 use super::codec::kind;
@@ -12,7 +13,7 @@ pub struct RangeRequest {
     /// Id of its data set.
     pub cluster_id: String,
     /// Number of the database.
-    pub database: u32,
+    pub database: StoredDatabase,
     /// Encoded by the store.
     pub range: Vec<u8>,
 }
@@ -23,7 +24,7 @@ impl RangeRequest {
         let at = open_frame(out);
         out.push(kind::RANGE_REQUEST);
         put_prefixed(out, self.cluster_id.as_bytes());
-        put_varint(out, u64::from(self.database));
+        put_varint(out, u64::from(self.database.0));
         out.extend_from_slice(&self.range);
         close_frame(out, at);
     }
@@ -36,7 +37,7 @@ impl RangeRequest {
         let mut reader = Reader::new(body);
         Ok(Some(Self {
             cluster_id: String::from_utf8_lossy(reader.prefixed("cluster id")?).into_owned(),
-            database: reader.varint32("database")?,
+            database: StoredDatabase(reader.varint32("database")?),
             range: reader.rest().to_vec(),
         }))
     }

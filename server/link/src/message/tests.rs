@@ -52,7 +52,10 @@ pub(super) fn hello() -> Hello {
         host: "h".to_owned(),
         port: 6379,
         password: b"secret".to_vec(),
-        databases: vec![database(0, None), database(3, Some(FullMode::Overwrite))],
+        databases: vec![
+            database(StoredDatabase(0), None),
+            database(StoredDatabase(3), Some(FullMode::Overwrite)),
+        ],
         compares: true,
     }
 }
@@ -64,7 +67,7 @@ fn welcome() -> Welcome {
         Verdict::Refused(Refusal::new(RefuseCode::Hole, "hole")),
     ];
     let database = |(number, verdict)| WelcomeDatabase {
-        number: number as u32,
+        number: StoredDatabase(number as u32),
         origins: origins(),
         vv: vector(),
         verdict,
@@ -88,10 +91,10 @@ fn reservations() -> Reservations {
     all.attach(
         Owner::Member(ServerId(2)),
         &"i".into(),
-        [(3, Start::State(frontier.clone()))],
+        [(StoredDatabase(3), Start::State(frontier.clone()))],
     );
     let own = Owner::Replica("j".into());
-    all.with_own(own, [(0, frontier)].into())
+    all.with_own(own, [(StoredDatabase(0), frontier)].into())
 }
 
 fn all() -> Vec<Message<'static>> {
@@ -101,42 +104,46 @@ fn all() -> Vec<Message<'static>> {
 fn of_a_full_resync() -> Vec<Message<'static>> {
     vec![
         Message::FullBegin {
-            database: 0,
+            database: StoredDatabase(0),
             mode: FullMode::Replace,
             bytes: 1 << 30,
             history: b"h",
         },
         Message::FullOutline {
-            database: 1,
+            database: StoredDatabase(1),
             outline: b"digests",
         },
-        Message::FullQuery { database: 1 },
+        Message::FullQuery {
+            database: StoredDatabase(1),
+        },
         Message::FullBookmark {
-            database: 1,
+            database: StoredDatabase(1),
             bookmark: b"here",
         },
-        Message::FullResumed { database: 1 },
+        Message::FullResumed {
+            database: StoredDatabase(1),
+        },
         Message::FullRequest {
-            database: 1,
+            database: StoredDatabase(1),
             request: b"bits",
         },
         Message::FullPart {
-            database: 0,
+            database: StoredDatabase(0),
             packed: b"xyz",
         },
         Message::FullSlice {
-            database: 0,
+            database: StoredDatabase(0),
             first: 0,
             last: u64::MAX,
             vv: (&vector()).into(),
             packed: b"p",
         },
         Message::FullEnd {
-            database: 0,
+            database: StoredDatabase(0),
             vv: (&vector()).into(),
         },
         Message::FullDone {
-            database: 0,
+            database: StoredDatabase(0),
             vv: (&vector()).into(),
         },
     ]
@@ -157,29 +164,29 @@ fn others() -> Vec<Message<'static>> {
         Message::Welcome(Box::new(welcome())),
         Message::Refuse(Refusal::new(RefuseCode::Auth, "no")),
         Message::Origins {
-            database: 1,
+            database: StoredDatabase(1),
             first: 2,
             origins: vec![origin(1), origin(9)],
         },
         Message::Records {
-            database: 15,
+            database: StoredDatabase(15),
             lsn: Lsn(1 << 40),
             packed: b"\x03abc",
         },
         Message::Head {
-            database: 0,
+            database: StoredDatabase(0),
             lsn: Lsn(9),
             head: Lsn(12),
             rows: rows.clone(),
         },
         Message::Ack(Ack {
-            database: 2,
+            database: StoredDatabase(2),
             applied: rows,
             applied_lsn: Lsn(8),
             durable_lsn: Lsn(7),
         }),
         Message::Held {
-            database: 2,
+            database: StoredDatabase(2),
             held: Frontier::new(&vector(), &origins()),
         },
         Message::Reservations {
@@ -194,13 +201,13 @@ fn others() -> Vec<Message<'static>> {
             asked_ms: 4,
         },
         Message::AuditQuestion {
-            database: 2,
+            database: StoredDatabase(2),
             question: b"sums",
         },
         Message::AuditAnswer { answer: b"keys" },
         Message::Conflicts { packed: b"entries" },
         Message::Publication {
-            database: 2,
+            database: StoredDatabase(2),
             publisher: u64::MAX - 1,
             number: 300,
             is_sharded: true,
@@ -351,14 +358,14 @@ fn lengths_beyond_the_bound_are_refused() {
 #[test]
 fn records_packed_in_place_are_a_records_message() {
     let mut out = b"before".to_vec();
-    let mut frame = RecordsFrame::begin(&mut out, 4);
+    let mut frame = RecordsFrame::begin(&mut out, StoredDatabase(4));
     frame.push(&mut out, b"one");
     frame.push(&mut out, b"");
     assert_eq!((frame.count(), frame.bytes(&out)), (2, 5));
     assert_eq!(frame.finish(&mut out, Lsn(99)), 2);
     let message = Message::decode(payload(&out[6..])).expect("decodes");
     let Message::Records {
-        database: 4,
+        database: StoredDatabase(4),
         lsn: Lsn(99),
         packed,
     } = message
@@ -374,7 +381,7 @@ fn records_packed_in_place_are_a_records_message() {
 #[test]
 fn an_empty_records_frame_is_removed() {
     let mut out = b"before".to_vec();
-    let frame = RecordsFrame::begin(&mut out, 4);
+    let frame = RecordsFrame::begin(&mut out, StoredDatabase(4));
     assert_eq!(frame.finish(&mut out, Lsn(99)), 0);
     assert_eq!(out, b"before");
 }

@@ -2,6 +2,7 @@
 
 use super::state::Quorum;
 use crate::Rule;
+use tandem_proto::StoredDatabase;
 use tandem_store::{Lsn, Store};
 
 /// The log positions and the time that pending replies depend on.
@@ -10,7 +11,7 @@ pub struct Barrier {
     generation: u64,
     at_ms: u64,
     /// Each database with uncommitted records: its number, and the LSN of its last record.
-    uncommitted: Vec<(u32, Lsn)>,
+    uncommitted: Vec<(StoredDatabase, Lsn)>,
 }
 
 /// Whether replies can pass a barrier.
@@ -52,7 +53,7 @@ impl Barrier {
 
     /// Checks the barrier. The lease has to cover the moment of the barrier, not the present one.
     pub fn passage(&self, quorum: &Quorum, store: &Store) -> Passage {
-        let is_committed = |(number, lsn): &(u32, Lsn)| {
+        let is_committed = |(number, lsn): &(StoredDatabase, Lsn)| {
             store.get(*number).is_some_and(|it| it.committed() >= *lsn)
         };
         let is_open = (self.uncommitted.iter().all(is_committed) || quorum.omits(Rule::Commit))

@@ -3,10 +3,10 @@
 use super::steering::Steering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{
     Charter, LeaderStatus, Preferences, Seats, Stamp, Term, Voters, majority_of,
 };
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::{Database, Lsn, Store};
 
 /// Smallest number of voters. With fewer, the leader would commit on its own.
@@ -29,7 +29,7 @@ struct Voter {
     /// When it last reported that it is in the middle of a long record.
     receiving_ms: u64,
     /// LSN in the leader's log up to which it has each database.
-    held: BTreeMap<u32, Lsn>,
+    held: BTreeMap<StoredDatabase, Lsn>,
 }
 
 impl Voter {

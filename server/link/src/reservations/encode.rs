@@ -6,7 +6,7 @@ use super::{Owner, Removed, Reservation, Reservations};
 use std::collections::BTreeMap;
 use tandem_merge::Origin;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 
 const MEMBER: u8 = 1;
 const REPLICA: u8 = 2;
@@ -29,17 +29,22 @@ impl Frontier {
     }
 }
 
-fn encode_frontiers(frontiers: &BTreeMap<u32, Frontier>, out: &mut Vec<u8>) {
+fn encode_frontiers(frontiers: &BTreeMap<StoredDatabase, Frontier>, out: &mut Vec<u8>) {
     put_varint(out, frontiers.len() as u64);
     for (database, frontier) in frontiers {
-        put_varint(out, u64::from(*database));
+        put_varint(out, u64::from(database.0));
         frontier.encode(out);
     }
 }
 
-fn decode_frontiers(r: &mut Reader<'_>) -> Result<BTreeMap<u32, Frontier>, DecodeError> {
+fn decode_frontiers(r: &mut Reader<'_>) -> Result<BTreeMap<StoredDatabase, Frontier>, DecodeError> {
     let count = r.varint("place count")?;
-    let frontier = |_| Ok((r.varint32("database")?, Frontier::decode(r)?));
+    let frontier = |_| {
+        Ok((
+            StoredDatabase(r.varint32("database")?),
+            Frontier::decode(r)?,
+        ))
+    };
     (0..count).map(frontier).collect()
 }
 

@@ -23,9 +23,9 @@ fn high(frontier: &Frontier) -> u64 {
     frontier.0.values().copied().max().unwrap_or(0)
 }
 
-fn from_log(held: u64) -> [(u32, Start); 1] {
+fn from_log(held: u64) -> [(StoredDatabase, Start); 1] {
     let (held, base) = (upto(held), Frontier::default());
-    [(0, Start::Log { held, base })]
+    [(StoredDatabase(0), Start::Log { held, base })]
 }
 
 const PEER: Owner = Owner::Member(ServerId(2));
@@ -70,7 +70,8 @@ impl Source {
     }
 
     fn report(&mut self, owner: &Owner, id: &str, held: u64) {
-        self.all.report(owner, &id.into(), 0, upto(held));
+        self.all
+            .report(owner, &id.into(), StoredDatabase(0), upto(held));
     }
 
     fn review(&mut self, now_ms: u64) -> Vec<(Owner, End)> {
@@ -83,10 +84,10 @@ impl Source {
             peers: &self.peers,
             linked: &self.linked,
             kept_bytes: &|one| {
-                let from = high(one.frontier(0));
+                let from = high(one.frontier(StoredDatabase(0)));
                 (from >= purged).then(|| written.saturating_sub(from))
             },
-            bases: &|| [(0, upto(purged))].into(),
+            bases: &|| [(StoredDatabase(0), upto(purged))].into(),
         })
     }
 
@@ -96,7 +97,9 @@ impl Source {
 
     /// Returns the first record that is kept in the log, or `None` if no receiver needs any.
     fn kept_from(&self) -> Option<u64> {
-        let lowest = self.all.lowest(|one| Some(Lsn(high(one.frontier(0)))));
+        let lowest = self
+            .all
+            .lowest(|one| Some(Lsn(high(one.frontier(StoredDatabase(0))))));
         lowest.map(|lsn| lsn.0)
     }
 }
@@ -134,12 +137,19 @@ fn a_receiver_reports_what_each_replica_holds_that_may_be_promoted() {
     let mut b = Source::default();
     b.link(&replica("b1"), "b1", 0);
     b.report(&replica("b1"), "b1", 70);
-    let held =
-        |b: &Source, now_ms| high(&b.all.held_by_group(0, &upto(100), !b.is_replica, now_ms));
+    let held = |b: &Source, now_ms| {
+        high(
+            &b.all
+                .held_by_group(StoredDatabase(0), &upto(100), !b.is_replica, now_ms),
+        )
+    };
     assert_eq!(held(&b, 1), 70);
     // A replica in a full resync cannot be promoted, and gets all missing records from its source.
-    b.all
-        .attach(replica("b2"), &"b2".into(), [(0, Start::State(upto(10)))]);
+    b.all.attach(
+        replica("b2"),
+        &"b2".into(),
+        [(StoredDatabase(0), Start::State(upto(10)))],
+    );
     assert_eq!(held(&b, 1), 70);
     b.report(&replica("b2"), "b2", 60);
     assert_eq!(held(&b, 1), 60);
@@ -163,7 +173,9 @@ fn a_promoted_replica_keeps_the_reservations_that_its_primary_announced() {
     a0.report(&replica("a1"), "a1", 90);
     a0.unlink(&PEER, "b0");
     a0.review(1_000);
-    let announced = a0.all.with_own(replica("a0"), [(0, upto(95))].into());
+    let announced = a0
+        .all
+        .with_own(replica("a0"), [(StoredDatabase(0), upto(95))].into());
     a1.all.adopt(&announced, &replica("a1"), 500);
     assert_eq!(a1.owners(), [PEER, replica("a0")], "all but itself");
     assert_eq!(a1.kept_from(), Some(40));
@@ -188,7 +200,7 @@ fn a_replica_drops_unannounced_reservations_except_those_of_its_own_receivers() 
     let both = announced.all.with_own(replica("first"), BTreeMap::new());
     middle.all.adopt(&both, &replica("middle"), 0);
     assert_eq!(
-        middle.all.by_owner[&PEER].frontier(0),
+        middle.all.by_owner[&PEER].frontier(StoredDatabase(0)),
         &upto(30),
         "linked here"
     );
@@ -196,7 +208,10 @@ fn a_replica_drops_unannounced_reservations_except_those_of_its_own_receivers() 
     middle.unlink(&PEER, "b0");
     middle.review(1);
     middle.all.adopt(&both, &replica("middle"), 0);
-    assert_eq!(middle.all.by_owner[&PEER].frontier(0), &upto(80));
+    assert_eq!(
+        middle.all.by_owner[&PEER].frontier(StoredDatabase(0)),
+        &upto(80)
+    );
     middle
         .all
         .adopt(&Reservations::default(), &replica("middle"), 0);
@@ -265,7 +280,7 @@ fn the_size_limit_applies_only_to_absent_peers() {
 fn a_removed_group_is_remembered_by_every_instance() {
     let (mut a0, mut a1) = (Source::default(), Source::default());
     a0.link(&PEER, "b0", 10);
-    let frontiers = BTreeMap::from([(0, upto(7))]);
+    let frontiers = BTreeMap::from([(StoredDatabase(0), upto(7))]);
     a0.all.remove_member(ServerId(2), frontiers.clone());
     assert_eq!(a0.kept_from(), None);
     let announced = a0.all.with_own(replica("a0"), BTreeMap::new());
@@ -300,8 +315,10 @@ fn reservations_survive_a_restart_even_if_the_file_predates_a_purge() {
     a.link(&replica("a1"), "a1", 90);
     let mut file = Vec::new();
     a.all
-        .remove_member(ServerId(9), BTreeMap::from([(0, upto(3))]));
-    let written = a.all.with_own(replica("a0"), [(0, upto(100))].into());
+        .remove_member(ServerId(9), BTreeMap::from([(StoredDatabase(0), upto(3))]));
+    let written = a
+        .all
+        .with_own(replica("a0"), [(StoredDatabase(0), upto(100))].into());
     written.encode(&mut file);
     let read = Reservations::decode(&mut Reader::new(&file)).expect("decodes");
     assert_eq!(read, written);
@@ -309,7 +326,12 @@ fn reservations_survive_a_restart_even_if_the_file_predates_a_purge() {
         assert!(Reservations::decode(&mut Reader::new(&file[..cut])).is_err());
     }
     // The peer had reported 30 before the restart, and the log was purged up to 25.
-    a.all = Reservations::restore(read, &replica("a0"), &[(0, upto(25))].into(), 7);
+    a.all = Reservations::restore(
+        read,
+        &replica("a0"),
+        &[(StoredDatabase(0), upto(25))].into(),
+        7,
+    );
     a.purged = 25;
     a.linked.clear();
     assert_eq!(a.review(8), []);

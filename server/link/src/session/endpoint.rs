@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tandem_lock::Mutex;
-use tandem_proto::InstanceId;
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::hold::HoldPoint;
 
 /// Difference between consecutive run ids of a process. Other instances rely on it.
@@ -47,7 +47,7 @@ pub struct Endpoint {
 }
 
 /// Views by instance id, run and database. An entry lives as long as a link uses it.
-type Views = BTreeMap<(InstanceId, u64, u32), Weak<Mutex<View>>>;
+type Views = BTreeMap<(InstanceId, u64, StoredDatabase), Weak<Mutex<View>>>;
 
 /// Number of resyncs served since the process started. Each database counts.
 #[derive(Debug, Default)]
@@ -94,7 +94,7 @@ impl Endpoint {
     }
 
     /// Returns the view of a database of another instance in one of that instance's runs.
-    pub fn view(&self, instance_id: &InstanceId, run: u64, database: u32) -> SharedView {
+    pub fn view(&self, instance_id: &InstanceId, run: u64, database: StoredDatabase) -> SharedView {
         let mut views = self.views.lock();
         let key = (instance_id.clone(), run, database);
         if let Some(view) = views.get(&key).and_then(Weak::upgrade) {
@@ -163,13 +163,16 @@ mod tests {
     #[test]
     fn links_of_one_run_share_a_view_and_those_of_the_next_run_have_another() {
         let endpoint = Endpoint::new(1, ReservationTable::default(), 1);
-        let view = endpoint.view(&"a".into(), 7, 0);
+        let view = endpoint.view(&"a".into(), 7, StoredDatabase(0));
         view.lock().raise_index(tandem_merge::OriginIndex(0), 5);
-        assert!(Arc::ptr_eq(&view, &endpoint.view(&"a".into(), 7, 0)));
-        let next = endpoint.view(&"a".into(), 8, 0);
+        assert!(Arc::ptr_eq(
+            &view,
+            &endpoint.view(&"a".into(), 7, StoredDatabase(0))
+        ));
+        let next = endpoint.view(&"a".into(), 8, StoredDatabase(0));
         assert_eq!(next.lock().high(tandem_merge::OriginIndex(0)), 0);
         drop((view, next));
-        endpoint.view(&"b".into(), 1, 0);
+        endpoint.view(&"b".into(), 1, StoredDatabase(0));
         assert_eq!(endpoint.views.lock().len(), 1, "no link uses the others");
     }
 

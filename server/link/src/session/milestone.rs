@@ -2,14 +2,14 @@
 
 use serde::{Deserialize, Serialize};
 use tandem_merge::VersionVector;
-use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{Stamp, Term};
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::Database;
 
 /// The number of records that one database has had. It only grows within a term and a stay.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Extent {
-    pub(crate) database: u32,
+    pub(crate) database: StoredDatabase,
     /// Differs for each time that a partition is in this shard; 0 for an ordinary database.
     pub(crate) stay: u64,
     pub(crate) records: u64,

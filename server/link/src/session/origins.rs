@@ -2,10 +2,11 @@
 
 use crate::message::Message;
 use tandem_merge::Origins;
+use tandem_proto::StoredDatabase;
 
 /// Announces the origins after the first `announced` ones, if there are any.
 pub(crate) fn announce_origins(
-    database: u32,
+    database: StoredDatabase,
     origins: &Origins,
     announced: &mut usize,
     out: &mut Vec<u8>,

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use tandem_lock::Mutex;
 use tandem_merge::OriginIndex;
+use tandem_proto::StoredDatabase;
 use tandem_store::resync::FullResync;
 use tandem_store::{Database, Place};
 
@@ -55,7 +56,7 @@ impl Paused {
 #[derive(Debug)]
 pub struct PausedResyncs {
     /// By database; `None` once the process stops.
-    all: Mutex<Option<BTreeMap<u32, Paused>>>,
+    all: Mutex<Option<BTreeMap<StoredDatabase, Paused>>>,
 }
 
 impl Default for PausedResyncs {
@@ -76,7 +77,7 @@ impl PausedResyncs {
     }
 
     /// Returns the uptime at the last progress of the resync of a database, if that is paused.
-    pub fn moved_ms(&self, number: u32) -> Option<u64> {
+    pub fn moved_ms(&self, number: StoredDatabase) -> Option<u64> {
         let all = self.all.lock();
         Some(all.as_ref()?.get(&number)?.moved_ms)
     }
@@ -84,7 +85,7 @@ impl PausedResyncs {
     /// Takes the resync of a database if `is_wanted` says so. That must not take a lock.
     pub(super) fn take_if(
         &self,
-        number: u32,
+        number: StoredDatabase,
         is_wanted: impl FnOnce(&Paused) -> bool,
     ) -> Option<Paused> {
         let mut all = self.all.lock();

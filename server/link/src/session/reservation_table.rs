@@ -23,7 +23,7 @@ use std::sync::Arc;
 use tandem_lock::{Mutex, order};
 use tandem_merge::{Origins, VersionVector};
 use tandem_proto::status::{LinkKind, ReservationStatus};
-use tandem_proto::{InstanceId, ServerId};
+use tandem_proto::{InstanceId, ServerId, StoredDatabase};
 use tandem_store::{Database, Lsn, Store};
 
 /// The reservations of one instance.
@@ -36,7 +36,7 @@ pub struct ReservationTable {
 struct TableState {
     all: Reservations,
     /// Data that this instance holds durably, by database.
-    durable: BTreeMap<u32, DurableFrontier>,
+    durable: BTreeMap<StoredDatabase, DurableFrontier>,
     /// The reservations that the source of this instance announced last, and how many milliseconds the local clock is
     /// ahead of the source's.
     announced: Option<(Reservations, i64)>,
@@ -142,7 +142,13 @@ impl ReservationTable {
     }
 
     /// Records what all instances of a receiver's group hold durably.
-    pub fn report(&self, owner: &Owner, instance_id: &InstanceId, database: u32, held: Frontier) {
+    pub fn report(
+        &self,
+        owner: &Owner,
+        instance_id: &InstanceId,
+        database: StoredDatabase,
+        held: Frontier,
+    ) {
         let mut state = self.state.lock();
         state.all.report(owner, instance_id, database, held);
     }
@@ -270,7 +276,11 @@ impl ReservationTable {
     }
 
     /// Removes a group from the data set. `frontiers` are the contents of each database at that moment.
-    pub fn remove_member(&self, server_id: ServerId, frontiers: BTreeMap<u32, Frontier>) {
+    pub fn remove_member(
+        &self,
+        server_id: ServerId,
+        frontiers: BTreeMap<StoredDatabase, Frontier>,
+    ) {
         self.state.lock().all.remove_member(server_id, frontiers);
     }
 
@@ -280,13 +290,13 @@ impl ReservationTable {
     pub fn check_removed<'h>(
         &self,
         server_id: ServerId,
-        held: impl IntoIterator<Item = (u32, &'h Origins, &'h VersionVector)>,
+        held: impl IntoIterator<Item = (StoredDatabase, &'h Origins, &'h VersionVector)>,
     ) -> Result<(), Refusal> {
         let state = self.state.lock();
         let Some(frontiers) = state.all.removed().get(&server_id) else {
             return Ok(());
         };
-        let is_old = |(number, origins, vv): (u32, &Origins, &VersionVector)| {
+        let is_old = |(number, origins, vv): (StoredDatabase, &Origins, &VersionVector)| {
             // A new volume that has only its own writes shares no origin with the frontier.
             frontiers.get(&number).is_some_and(|frontier| {
                 Frontier::new(vv, origins)
@@ -313,7 +323,7 @@ impl ReservationTable {
     }
 
     /// Returns the records of a database that every receiver has confirmed, among those that have confirmed any.
-    pub(crate) fn held_by_all(&self, database: u32) -> Frontier {
+    pub(crate) fn held_by_all(&self, database: StoredDatabase) -> Frontier {
         let state = self.state.lock();
         let frontiers = state.all.iter().map(|(_, it)| it.frontier(database));
         let mut known = frontiers.filter(|it| *it != Frontier::nothing());
@@ -350,7 +360,7 @@ impl ReservationTable {
 }
 
 /// Returns what was purged from the log of each database.
-fn bases(store: &Store) -> BTreeMap<u32, Frontier> {
+fn bases(store: &Store) -> BTreeMap<StoredDatabase, Frontier> {
     let base = |database: &Arc<Database>| {
         let commit = database.commit();
         let history = &commit.history;
@@ -368,7 +378,7 @@ fn own(instance_id: &InstanceId) -> Owner {
 }
 
 /// Returns the data that a receiver reported for a database.
-fn held_by(hello: &Hello, number: u32) -> Frontier {
+fn held_by(hello: &Hello, number: StoredDatabase) -> Frontier {
     let held = hello.databases.iter().find(|held| held.number == number);
     held.map_or_else(Frontier::default, |held| {
         Frontier::new(&held.vv, &held.origins)

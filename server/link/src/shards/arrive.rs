@@ -5,8 +5,8 @@ use super::layout::Layout;
 use super::marks::Handoff;
 use crate::Rule;
 use std::collections::BTreeMap;
-use tandem_proto::ShardId;
 use tandem_proto::shards::{Arrival, ArrivalPhase, Move};
+use tandem_proto::{ShardId, StoredDatabase};
 use tandem_store::{Database, Place};
 
 /// Iterates over the moves whose data has to be fetched, each with its old shard.
@@ -19,7 +19,7 @@ pub fn wanted(layout: &Layout) -> impl Iterator<Item = (Move, ShardId)> {
 
 /// Whether the old shard has stopped serving a partition. It has to be asked all the same, because it may have lost its
 /// mark in a failover.
-pub fn has_stopped(member: &dyn Member, partition: u32) -> bool {
+pub fn has_stopped(member: &dyn Member, partition: StoredDatabase) -> bool {
     matches!(member.store().place(partition), Place::Due { .. })
 }
 
@@ -31,21 +31,21 @@ pub fn obstacle(member: &dyn Member, database: &Database) -> Option<String> {
 /// Describes the moves to this shard, if this is a master. The caller knows why a copy waits.
 pub(super) fn report(member: &dyn Member, layout: &Layout) -> BTreeMap<u32, Arrival> {
     let mut arrivals = BTreeMap::new();
-    for (number, entry) in layout.assignment.map.numbered() {
+    for (number, entry) in layout.entries() {
         if entry.to == Some(layout.assignment.shard) && member.is_master() {
-            arrivals.insert(number, describe(member, layout, number));
+            arrivals.insert(number.0, describe(member, layout, number));
         }
     }
     arrivals
 }
 
-fn describe(member: &dyn Member, layout: &Layout, partition: u32) -> Arrival {
+fn describe(member: &dyn Member, layout: &Layout, partition: StoredDatabase) -> Arrival {
     let arrival = |phase, reason: &str| Arrival {
         phase,
         reason: reason.to_owned(),
         transfer: None,
     };
-    match layout.places[partition as usize] {
+    match layout.places[partition.index()] {
         Place::Here { .. } if is_durable(member, layout, partition) => {
             arrival(ArrivalPhase::Complete, "")
         }
@@ -65,7 +65,7 @@ fn describe(member: &dyn Member, layout: &Layout, partition: u32) -> Arrival {
 ///
 /// The old shard discards its copy when the move is complete. An instance that is promoted later could no longer fetch
 /// what it lacks.
-fn is_durable(member: &dyn Member, layout: &Layout, partition: u32) -> bool {
+fn is_durable(member: &dyn Member, layout: &Layout, partition: StoredDatabase) -> bool {
     let Some(database) = member.store().get(partition) else {
         return false;
     };

@@ -6,6 +6,7 @@ use super::layout::Layout;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::{Origin, VersionVector};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::{Database, SYSTEM, StoreError};
 
@@ -75,7 +76,7 @@ pub fn run(due: &[&Arc<Database>]) -> Result<(), StoreError> {
         // The layout may have changed since the copy became due.
         if database.is_leftover() {
             tracing::info!(
-                partition = database.number,
+                partition = database.number.0,
                 "removing a partition that has left"
             );
             database.discard()?;
@@ -89,11 +90,12 @@ pub fn run(due: &[&Arc<Database>]) -> Result<(), StoreError> {
 pub(super) fn leftovers(member: &dyn Member, layout: &Layout, is_cautious: bool) -> BTreeSet<u32> {
     let group = member.group();
     let is_unknown = is_cautious && group.find_lacking(|_| true).is_some();
-    let has_copy = |number: &u32| {
+    let has_copy = |number: &StoredDatabase| {
         let own = member.store().get(*number);
         own.is_some_and(|it| is_unknown || it.is_leftover())
             || group.linked.iter().any(|it| it.has_copy(*number))
     };
     let absent = layout.numbered().filter(|(_, place)| place.is_absent());
-    absent.map(|(number, _)| number).filter(has_copy).collect()
+    let kept = absent.map(|(number, _)| number).filter(has_copy);
+    kept.map(|number| number.0).collect()
 }

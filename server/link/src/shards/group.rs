@@ -8,7 +8,7 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use tandem_merge::Stamp;
 use tandem_proto::status::LinkKind;
-use tandem_proto::{InstanceId, ServerId};
+use tandem_proto::{InstanceId, ServerId, StoredDatabase};
 use tandem_store::{Database, Lsn, Store, StoreError};
 
 /// The instance that takes a step of a move.
@@ -38,7 +38,7 @@ pub trait Member {
     fn announce(&self);
 
     /// Asks its receivers to sync a database as soon as they have it up to this LSN.
-    fn request_sync(&self, database: u32, lsn: Lsn);
+    fn request_sync(&self, database: StoredDatabase, lsn: Lsn);
 
     /// Applies the stored map and marks.
     fn refresh(&self) -> Result<(), StoreError>;

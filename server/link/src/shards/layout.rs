@@ -3,8 +3,8 @@
 use super::marks::Marks;
 use crate::duplication::Stay;
 use std::sync::Arc;
-use tandem_proto::ShardId;
-use tandem_proto::shards::{Assignment, Move, Shard};
+use tandem_proto::shards::{Assignment, Move, Partition, Shard};
+use tandem_proto::{ShardId, StoredDatabase};
 use tandem_store::Place;
 
 /// The map and the state of each partition at one moment.
@@ -20,13 +20,20 @@ pub struct Layout {
 
 impl Layout {
     /// Iterates over the states of the partitions, with their numbers.
-    pub fn numbered(&self) -> impl Iterator<Item = (u32, Place)> {
-        (0..).zip(self.places.iter().copied())
+    pub fn numbered(&self) -> impl Iterator<Item = (StoredDatabase, Place)> {
+        (0..).map(StoredDatabase).zip(self.places.iter().copied())
+    }
+
+    /// Iterates over the partitions with their entries in the map.
+    pub fn entries(&self) -> impl Iterator<Item = (StoredDatabase, &Partition)> {
+        (0..)
+            .map(StoredDatabase)
+            .zip(&self.assignment.map.partitions)
     }
 
     /// Returns the shard to which clients are sent for a partition. That can be ahead of the map.
-    pub fn owner(&self, partition: u32) -> ShardId {
-        match self.places[partition as usize] {
+    pub fn owner(&self, partition: StoredDatabase) -> ShardId {
+        match self.places[partition.index()] {
             Place::Unsharded | Place::Here { .. } | Place::Due { .. } => self.assignment.shard,
             Place::Leaving { to, .. } | Place::Left { to } => to,
             Place::Arriving { from: owner } | Place::Absent { owner } => owner,
@@ -39,9 +46,9 @@ impl Layout {
     }
 
     /// Returns the move of a partition that the map orders.
-    pub fn move_of(&self, partition: u32) -> Option<Move> {
+    pub fn move_of(&self, partition: StoredDatabase) -> Option<Move> {
         let map = &self.assignment.map;
-        let entry = map.partitions.get(partition as usize)?;
+        let entry = map.partitions.get(partition.index())?;
         entry.to.is_some().then(|| Move {
             cluster: map.id.clone(),
             partition,
@@ -55,7 +62,7 @@ impl Layout {
         if self.move_of(id.partition)? != *id {
             return None;
         }
-        let entry = self.assignment.map.partitions[id.partition as usize];
+        let entry = self.assignment.map.partitions[id.partition.index()];
         if entry.shard != self.assignment.shard {
             return None;
         }
@@ -63,14 +70,14 @@ impl Layout {
     }
 
     /// Returns the relation of this shard to a partition.
-    pub fn stay(&self, partition: u32) -> Option<Stay> {
-        let stay = match *self.places.get(partition as usize)? {
+    pub fn stay(&self, partition: StoredDatabase) -> Option<Stay> {
+        let stay = match *self.places.get(partition.index())? {
             Place::Here { moves } => Stay {
                 moves,
                 is_served: true,
             },
             _ => Stay {
-                moves: self.assignment.map.partitions[partition as usize].moves,
+                moves: self.assignment.map.partitions[partition.index()].moves,
                 is_served: false,
             },
         };

@@ -11,7 +11,7 @@ use crate::source::{Receiver, answer_database};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_proto::shards::{Assignment, Move};
-use tandem_proto::{InstanceId, ShardId};
+use tandem_proto::{InstanceId, ShardId, StoredDatabase};
 use tandem_store::mark::{Mark, MoveMark, MoveStep};
 use tandem_store::{Database, Lsn, Place, SYSTEM, Store, StoreError};
 
@@ -29,7 +29,11 @@ pub fn ordered(member: &dyn Member, id: &Move) -> Result<(Arc<Layout>, ShardId),
 }
 
 /// Answers the new shard's hello.
-pub fn answer(store: &Store, hello: &Hello, partition: u32) -> Result<WelcomeDatabase, MoveError> {
+pub fn answer(
+    store: &Store,
+    hello: &Hello,
+    partition: StoredDatabase,
+) -> Result<WelcomeDatabase, MoveError> {
     let [theirs, ..] = &hello.databases[..] else {
         return Err(MoveError::Refused("the hello names no database".into()));
     };
@@ -46,7 +50,7 @@ pub fn give(
     mut confirm: impl FnMut() -> Result<(), MoveError>,
 ) -> Result<(), MoveError> {
     let (layout, to) = ordered(member, id)?;
-    if !layout.places[id.partition as usize].is_served() {
+    if !layout.places[id.partition.index()].is_served() {
         return Ok(());
     }
     let database = member.store().open_stored(id.partition)?;
@@ -82,7 +86,7 @@ pub fn give(
     } else {
         write_first_mark(member, database, leave)?;
     }
-    tracing::info!(partition = id.partition, to = to.0, "partition leaves");
+    tracing::info!(partition = id.partition.0, to = to.0, "partition leaves");
     Ok(())
 }
 
@@ -179,7 +183,7 @@ pub(super) struct Report {
 pub(super) fn report(member: &dyn Member, layout: &Layout) -> Report {
     let own = layout.assignment.shard;
     let mut report = Report::default();
-    for (number, entry) in layout.assignment.map.numbered() {
+    for (number, entry) in layout.entries() {
         if entry.shard != own || !member.is_master() {
             continue;
         }
@@ -189,10 +193,10 @@ pub(super) fn report(member: &dyn Member, layout: &Layout) -> Report {
         let last = database.and_then(|it| layout.marks.last_intended(&it.commit().history, own));
         match last.filter(|it| it.number > entry.moves) {
             Some(handoff) if entry.to.is_none() => {
-                report.departures.insert(number, handoff.to);
+                report.departures.insert(number.0, handoff.to);
             }
             None if is_final => {
-                report.kept.insert(number);
+                report.kept.insert(number.0);
             }
             _ => {}
         }
@@ -225,7 +229,7 @@ fn write_first_mark(member: &dyn Member, database: &Database, mark: Mark) -> Res
     let system = member.store().open_stored(SYSTEM)?;
     let locked = system.lock_one(Assignment::KEY, member.stamp())?;
     let stored: Option<Assignment> = member.shards().stored(&locked)?;
-    let entry = stored.and_then(|it| it.map.partitions.get(database.number as usize).copied());
+    let entry = stored.and_then(|it| it.map.partitions.get(database.number.index()).copied());
     require(
         entry.is_some_and(|it| it.moves + 1 == number && it.to == Some(to) && !it.is_cancelled),
         "the move is being cancelled",

@@ -184,7 +184,7 @@ mod tests {
     use super::*;
     use std::sync::Arc;
     use tandem_merge::Origin;
-    use tandem_proto::Epoch;
+    use tandem_proto::{Epoch, StoredDatabase};
     use tandem_store::disk::RealDisk;
     use tandem_store::tree::Engine;
     use tandem_store::{Options, Store};
@@ -204,7 +204,7 @@ mod tests {
             epoch: Epoch(1),
             incarnation: 1,
         });
-        let database = store.open_stored(0).unwrap();
+        let database = store.open_stored(StoredDatabase(0)).unwrap();
         for mark in marks {
             database.append_mark(1, *mark).unwrap();
         }

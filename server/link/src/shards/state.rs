@@ -14,8 +14,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_lock::{Mutex, RwLock, order};
 use tandem_merge::{Kind, Origin, Stamp, VersionVector};
-use tandem_proto::ServerId;
 use tandem_proto::shards::{Assignment, Directory, partition_of, slot_of};
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::{AtomicLsn, Database, Locked, Lsn, Place, SYSTEM, Store, StoreError};
 
 /// A versioned value that the operator stores in every shard: the map or the directory.
@@ -123,26 +123,26 @@ impl Shards {
 
     /// Returns the partition of a hash slot.
     #[inline]
-    pub fn partition_of(&self, slot: u16) -> u32 {
-        partition_of(slot, self.is_served.len() as u32)
+    pub fn partition_of(&self, slot: u16) -> StoredDatabase {
+        StoredDatabase(partition_of(slot, self.is_served.len() as u32))
     }
 
     /// Whether commands on a partition run here.
     #[inline]
-    pub fn serves(&self, partition: u32) -> bool {
-        let flag = self.is_served.get(partition as usize);
+    pub fn serves(&self, partition: StoredDatabase) -> bool {
+        let flag = self.is_served.get(partition.index());
         flag.is_some_and(|it| it.load(Ordering::Acquire))
     }
 
     /// Whether clients see a stored database.
     #[inline]
-    pub fn shows(&self, number: u32) -> bool {
+    pub fn shows(&self, number: StoredDatabase) -> bool {
         !self.is_enabled() || self.serves(number)
     }
 
     /// Returns the stored database of a key, for a client that has selected the stored database `selected`.
     #[inline]
-    pub fn database_of(&self, key: &[u8], selected: u32) -> u32 {
+    pub fn database_of(&self, key: &[u8], selected: StoredDatabase) -> StoredDatabase {
         if self.is_enabled() {
             self.partition_of(slot_of(key))
         } else {
@@ -152,14 +152,23 @@ impl Shards {
 
     /// Like [`database_of`](Self::database_of), but `None` if the key's partition is not served here.
     #[inline]
-    pub fn served_database_of(&self, key: &[u8], selected: u32) -> Option<u32> {
+    pub fn served_database_of(
+        &self,
+        key: &[u8],
+        selected: StoredDatabase,
+    ) -> Option<StoredDatabase> {
         let stored = self.database_of(key, selected);
         self.shows(stored).then_some(stored)
     }
 
     /// Returns the run of a partition that is served here by the writer `own`. Unlike the run of the endpoint, it lasts
     /// while other partitions are discarded.
-    pub fn run_of(&self, store: &Store, partition: u32, own: Option<Origin>) -> Option<u64> {
+    pub fn run_of(
+        &self,
+        store: &Store,
+        partition: StoredDatabase,
+        own: Option<Origin>,
+    ) -> Option<u64> {
         let database = store.get(partition)?;
         if !self.serves(partition) {
             return None;
@@ -266,7 +275,7 @@ impl Shards {
         let heeds_intent = is_async && !self.omits(Rule::Intent);
 
         let mut places = Vec::with_capacity(assignment.map.partitions.len());
-        for (number, entry) in assignment.map.numbered() {
+        for (number, entry) in (0..).map(StoredDatabase).zip(&assignment.map.partitions) {
             let handoff = store.get(number).and_then(|database| {
                 let history = &database.commit().history;
                 if heeds_intent {

@@ -196,7 +196,7 @@ impl<'a> Contest<'a> {
 
     fn add(&mut self, rule: Rule, field: Option<&[u8]>, loser: Write, winner: Write) {
         let key = self.key;
-        let database = self.found.database;
+        let database = self.found.database.0;
         let name_bytes = key.len() + field.map_or(0, <[u8]>::len);
         self.found.add(name_bytes, || Conflict {
             database,

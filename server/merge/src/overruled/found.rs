@@ -1,5 +1,6 @@
 //! A bounded list of the conflicts in one record, or in one step of a full resync.
 
+use tandem_proto::StoredDatabase;
 use tandem_proto::conflict::{Conflict, EXCERPT_BYTES_MAX};
 use tandem_proto::status::SYSTEM_DATABASE;
 
@@ -12,7 +13,7 @@ const CONFLICT_BYTES: usize = size_of::<Conflict>() + 2 * EXCERPT_BYTES_MAX;
 #[derive(Debug, Clone, Default)]
 pub struct Found {
     /// The stored number of the database.
-    pub database: u32,
+    pub database: StoredDatabase,
     /// The conflicts, oldest first.
     pub conflicts: Vec<Conflict>,
     /// Number of further conflicts, for which there was no room.
@@ -23,7 +24,7 @@ pub struct Found {
 impl Found {
     /// Creates an empty list, without allocating.
     #[inline]
-    pub fn new(database: u32) -> Self {
+    pub fn new(database: StoredDatabase) -> Self {
         Self {
             database,
             ..Self::default()

@@ -36,6 +36,7 @@ use tandem_execute::{Env, execute};
 use tandem_instance::base::publication::Topic;
 use tandem_merge::record::TooLarge;
 use tandem_merge::{Draft, EffectWriter};
+use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandId, Mode, Rules};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::{Locked, LockedView, StoreError};
@@ -224,7 +225,7 @@ fn lock<'s>(
 
 fn view_of<'a, 'v, 'd>(
     views: &'a [LockedView<'v, 'd>],
-    database: u32,
+    database: StoredDatabase,
 ) -> Option<&'a LockedView<'v, 'd>> {
     views.iter().find(|view| view.number() == database)
 }
@@ -233,7 +234,7 @@ fn view_of<'a, 'v, 'd>(
 fn finish(
     mut drafts: ByDatabase<Draft<'_>>,
     buffer: &mut EffectWriter,
-) -> SmallVec<[(u32, EffectWriter); 1]> {
+) -> SmallVec<[(StoredDatabase, EffectWriter); 1]> {
     let mut written = SmallVec::new();
     while let Some((number, draft)) = drafts.pop() {
         let mut effects = std::mem::take(buffer);
@@ -447,8 +448,9 @@ impl AtomicRun<'_, '_, '_, '_> {
     }
 
     /// Fails unless all of these databases are locked as a whole. A partition may have arrived since they were locked.
-    pub(super) fn check_whole(&self, numbers: &[u32]) -> Result<(), StoreError> {
-        let is_whole = |number: &u32| self.needs.0.get(*number).is_some_and(|need| need.whole);
+    pub(super) fn check_whole(&self, numbers: &[StoredDatabase]) -> Result<(), StoreError> {
+        let is_whole =
+            |number: &StoredDatabase| self.needs.0.get(*number).is_some_and(|need| need.whole);
         let missing = numbers.iter().find(|number| !is_whole(number));
         missing.map_or(Ok(()), |number| Err(StoreError::Moved(*number)))
     }
@@ -473,9 +475,9 @@ impl AtomicRun<'_, '_, '_, '_> {
     }
 
     fn read_all_keys(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
-        let numbers: Vec<u32> = self.server.parts_of(step.database).collect();
+        let numbers: Vec<StoredDatabase> = self.server.parts_of(step.database).collect();
         self.check_whole(&numbers)?;
-        let overlay = |number: &u32| {
+        let overlay = |number: &StoredDatabase| {
             let (view, draft) = view_of(self.views, *number).zip(self.drafts.get(*number))?;
             Some(Overlay { view, draft })
         };

@@ -15,13 +15,14 @@ use tandem_lock::{Mutex, order};
 use tandem_proto::admin::{ArchiveCommand, BulkCommand};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::{DIGEST_SLICES, SYSTEM_DATABASE};
-use tandem_proto::{Code, Refusal};
+use tandem_proto::{Code, Refusal, StoredDatabase};
 use tandem_replication::backup::archive::{Piece, Reading};
 use tandem_replication::backup::session::{Served, Transfer, Transient, database};
 use tandem_store::Database;
 use tandem_store::hash::{SLICES, STRIPES};
 
-const _: () = assert!(DIGEST_SLICES == STRIPES * SLICES && SYSTEM_DATABASE == tandem_store::SYSTEM);
+const _: () =
+    assert!(DIGEST_SLICES == STRIPES * SLICES && SYSTEM_DATABASE.0 == tandem_store::SYSTEM.0);
 
 /// Longest wait for the voters after a restore. `tandem restore` waits five minutes for a reply.
 const RESTORE_TIMEOUT: Duration = Duration::from_mins(4);
@@ -144,7 +145,7 @@ fn answer(
         }
         BulkCommand::Archive(command) => archive(server, &mut transfer.lock(), command, reply)?,
         BulkCommand::Digest { database: db } => {
-            let stay = Served::of(instance, db)?;
+            let stay = Served::of(instance, db.0)?;
             let found = instance.store.get(db);
             let digest = found
                 .map(|one| one.digest(instance.clock.now()))
@@ -271,11 +272,11 @@ fn await_majority(server: &Server, database: &Database) -> Result<()> {
 
 fn digest_slice(
     instance: &Instance,
-    db: u32,
+    db: StoredDatabase,
     slice: usize,
     each: impl FnMut(&[u8], u128),
 ) -> Result<()> {
-    let stay = Served::of(instance, db)?;
+    let stay = Served::of(instance, db.0)?;
     if let Some(found) = instance.store.get(db) {
         found.digest_slice(slice, instance.clock.now(), each)?;
     }

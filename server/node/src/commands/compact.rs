@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use tandem_proto::Refusal;
 use tandem_proto::reply::Reply;
+use tandem_proto::{Refusal, StoredDatabase};
 use tandem_store::Store;
 
 use super::flow::Flow;
@@ -41,7 +41,7 @@ pub(super) fn run_in_transaction(server: &Server, args: &[&[u8]], reply: &mut Re
     }
 }
 
-fn request(server: &Server, databases: &[u32]) {
+fn request(server: &Server, databases: &[StoredDatabase]) {
     let requests = &server.upkeep.compact_requests;
     for database in databases {
         requests.add(*database);
@@ -51,7 +51,7 @@ fn request(server: &Server, databases: &[u32]) {
 }
 
 /// Returns the stored numbers of the databases to compact.
-fn choose(store: &Store, args: &[&[u8]]) -> Result<Vec<u32>, Refusal> {
+fn choose(store: &Store, args: &[&[u8]]) -> Result<Vec<StoredDatabase>, Refusal> {
     match args {
         [] => Ok(all_opened(store)),
         [kind] if is_type(kind) => Ok(all_opened(store)),
@@ -73,7 +73,7 @@ fn is_type(word: &[u8]) -> bool {
 }
 
 /// Resolves a list such as `db0,db3`.
-fn named(store: &Store, names: &[u8]) -> Result<Vec<u32>, Refusal> {
+fn named(store: &Store, names: &[u8]) -> Result<Vec<StoredDatabase>, Refusal> {
     parse_numbers(names)
         .and_then(|numbers| stored_of_numbers(store, &numbers))
         .ok_or_else(|| Refusal::err("invalid DB; name existing databases, as in COMPACT db0,db1"))

@@ -5,7 +5,7 @@ use crate::state::session::Session;
 use tandem_proto::command::Named;
 use tandem_proto::conflict::{Conflict, Query};
 use tandem_proto::reply::Reply;
-use tandem_proto::{CommandId, glob};
+use tandem_proto::{CommandId, StoredDatabase, glob};
 
 const USAGE: &str =
     "ERR use TANDEM CONFLICTS [cursor] [MATCH pattern] [COUNT count] [DB number] [REV]";
@@ -27,7 +27,7 @@ pub(super) fn run(server: &Server, session: &Session, args: &[&[u8]], reply: &mu
         let database = if is_sharded {
             0
         } else {
-            numbering.number_of(conflict.database)
+            numbering.number_of(StoredDatabase(conflict.database))
         };
         let is_shown = query.database.is_none_or(|wanted| wanted == database)
             && user.may_read(named, args, &conflict.key)

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_execute::{CopyRequest, Env, LargeGroup, copy_across, execute, fast, keys_by_content};
 use tandem_merge::{EffectWriter, Stamp};
+use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandId, CommandSpec};
 use tandem_proto::reply::Reply;
 use tandem_store::hash::hash_key;
@@ -134,7 +135,12 @@ fn is_removal(id: CommandId) -> bool {
 
 /// Registers a write: the log is written at the end of the turn, and replies wait for that.
 #[inline]
-pub(super) fn note(number: u32, receipt: &Receipt, session: &mut Session, turn: &mut Turn) {
+pub(super) fn note(
+    number: StoredDatabase,
+    receipt: &Receipt,
+    session: &mut Session,
+    turn: &mut Turn,
+) {
     session.awaited.writes.note(number, receipt);
     turn.wrote(number, receipt);
 }
@@ -319,7 +325,7 @@ fn remove_in_parts<'k>(
 fn copy_between(
     context: &mut Context<'_>,
     request: &CopyRequest<'_>,
-    target: u32,
+    target: StoredDatabase,
     reply: &mut Reply<'_>,
 ) -> Result<(), StoreError> {
     let server = context.server;

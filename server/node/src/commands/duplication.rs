@@ -8,11 +8,11 @@ use std::str::FromStr;
 use std::sync::Arc;
 use tandem_config::is_host;
 use tandem_link::duplication::{Command, CommandError, Key, Remote};
-use tandem_proto::Refusal;
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::status::duplication::{
     ClusterStatus, DefinitionKind, Direction, DuplicationStatus, FailMode, Phase, Terms,
 };
+use tandem_proto::{Refusal, StoredDatabase};
 use tandem_replication::duplication::Gateway;
 
 const USAGE: [&str; 13] = [
@@ -34,7 +34,7 @@ const USAGE: [&str; 13] = [
 enum DupRequest {
     Change(Command),
     List,
-    Detail(u32, u64),
+    Detail(StoredDatabase, u64),
     Help,
 }
 

@@ -3,6 +3,7 @@
 use std::pin::Pin;
 use std::time::Instant;
 use tandem_instance::socket::Socket;
+use tandem_proto::StoredDatabase;
 
 /// A command that is blocked on keys.
 #[derive(Debug)]
@@ -10,7 +11,7 @@ pub struct Wait {
     /// Number of the command in the statistics.
     pub command: usize,
     /// Database of the keys.
-    pub database: u32,
+    pub database: StoredDatabase,
     pub keys: Vec<Vec<u8>>,
     /// Position in the wait queues of the keys.
     pub position: u64,

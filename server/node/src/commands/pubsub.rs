@@ -5,6 +5,7 @@ use super::step::Step;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use tandem_instance::base::publication::Topic;
+use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandId, CommandSpec, Mode, Rules, write_help};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::SYSTEM;
@@ -39,7 +40,7 @@ pub(super) fn run(context: &mut Context<'_>, step: Step<'_>, reply: &mut Reply<'
 /// Sends a client's message to the subscribers on all instances and shards. Returns the number of those on this one.
 pub(super) fn publish(
     server: &Server,
-    database: u32,
+    database: StoredDatabase,
     topic: Topic,
     channel: &[u8],
     payload: &[u8],
@@ -65,7 +66,7 @@ pub(super) fn publish(
 /// Delivers a message here, and sends it to replicas and other masters after the records of `database`.
 pub(super) fn publish_in_group(
     server: &Server,
-    database: u32,
+    database: StoredDatabase,
     topic: Topic,
     channel: &[u8],
     payload: &[u8],
@@ -95,7 +96,8 @@ pub(crate) fn end_departed_subscriptions(
     let shards = &server.instance.shards;
     let subscriptions = session.subscriptions.iter();
     let names = subscriptions.flat_map(|all| all.of(Topic::ShardChannel));
-    let departed = names.filter(|name| shards.served_database_of(name, 0).is_none());
+    let departed =
+        names.filter(|name| shards.served_database_of(name, StoredDatabase(0)).is_none());
     for name in departed.cloned().collect::<Vec<_>>() {
         let mut reply = Reply::new(output, session.protocol);
         let args = [&b"sunsubscribe"[..], &name];

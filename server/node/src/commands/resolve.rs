@@ -24,8 +24,8 @@ use super::context::Context;
 use super::cut_over;
 use super::step::Request;
 use crate::state::server::Server;
-use tandem_proto::Refusal;
 use tandem_proto::command::Rules;
+use tandem_proto::{Refusal, StoredDatabase};
 
 /// Makes sure that a client's command belongs here. It then runs in the database of the session.
 #[inline]
@@ -46,8 +46,8 @@ pub(super) fn route(context: &mut Context<'_>, request: Request<'_>) -> Result<(
 pub(super) fn route_in_script(
     context: &mut Context<'_>,
     request: Request<'_>,
-    selected: u32,
-) -> Result<u32, Refusal> {
+    selected: StoredDatabase,
+) -> Result<StoredDatabase, Refusal> {
     if !context.server.instance.shards.is_enabled() {
         return Ok(selected);
     }

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 use tandem_merge::Stamp;
 use tandem_proto::command::CommandId;
-use tandem_proto::{Code, Refusal};
+use tandem_proto::{Code, Refusal, StoredDatabase};
 use tandem_script::{Digest, Function, Script, ScriptFlags, digest};
 
 /// Error of EVALSHA for an unknown script.
@@ -115,7 +115,7 @@ pub(super) fn declares_writes(
         return None;
     }
     // All databases have the same scripts.
-    let step = request.in_database(0);
+    let step = request.in_database(StoredDatabase(0));
     if matches!(step.spec.id, CommandId::FCall | CommandId::FCallRo) {
         // The libraries may have changed since the last call.
         set_limit(server, turn);

@@ -1,5 +1,6 @@
 //! A command before and after its admission.
 
+use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandSpec, Named};
 
 /// A known command with its arguments, which begin with its name.
@@ -24,7 +25,7 @@ impl<'q> Request<'q> {
 
     /// Returns the step that runs the command in a stored database.
     #[inline]
-    pub(crate) fn in_database(self, database: u32) -> Step<'q> {
+    pub(crate) fn in_database(self, database: StoredDatabase) -> Step<'q> {
         Step {
             spec: self.spec(),
             args: self.args,
@@ -38,5 +39,5 @@ impl<'q> Request<'q> {
 pub(crate) struct Step<'q> {
     pub(crate) spec: &'static CommandSpec,
     pub(crate) args: &'q [&'q [u8]],
-    pub(crate) database: u32,
+    pub(crate) database: StoredDatabase,
 }

@@ -7,6 +7,7 @@ use crate::state::turn::Turn;
 use std::sync::atomic::Ordering;
 use tandem_config::EvictionOrder;
 use tandem_merge::Stamp;
+use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandId, CommandSpec, Mode, Rules};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;
@@ -86,7 +87,7 @@ fn is_lfu(server: &Server) -> bool {
 /// The use that `RESTORE` states for its key.
 #[derive(Debug)]
 pub(super) struct Restored {
-    database: u32,
+    database: StoredDatabase,
     hash: u64,
     past: PastUse,
 }
@@ -94,7 +95,7 @@ pub(super) struct Restored {
 impl Restored {
     /// Returns the last `IDLETIME` or `FREQ` of a `RESTORE` that has succeeded, and so has valid options.
     #[cold]
-    fn of(database: u32, args: &[&[u8]], answer: &[u8]) -> Option<Self> {
+    fn of(database: StoredDatabase, args: &[&[u8]], answer: &[u8]) -> Option<Self> {
         if answer.first() != Some(&b'+') {
             return None;
         }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_instance::base::random::random_hex;
+use tandem_proto::StoredDatabase;
 use tandem_proto::value::encode_command;
 use tandem_store::Numbering;
 
@@ -64,7 +65,7 @@ impl Backlog {
     }
 
     /// Appends the commands for a record, after a `SELECT` if needed. `stored` is `None` for the system database.
-    pub(super) fn append(&mut self, stored: Option<u32>, commands: &[u8]) {
+    pub(super) fn append(&mut self, stored: Option<StoredDatabase>, commands: &[u8]) {
         if let Some(number) = stored.map(|stored| self.numbering.number_of(stored))
             && self.selected.replace(number) != Some(number)
         {
@@ -78,7 +79,8 @@ impl Backlog {
         if Arc::ptr_eq(&self.numbering, &numbering) {
             return;
         }
-        let mut stored: Vec<u32> = (0..count).map(|at| self.numbering.stored(at)).collect();
+        let mut stored: Vec<StoredDatabase> =
+            (0..count).map(|at| self.numbering.stored(at)).collect();
         for at in 0..stored.len() {
             let wanted = numbering.stored(at as u32);
             if let Some(other) = (at + 1..stored.len()).find(|other| stored[*other] == wanted) {

@@ -11,6 +11,7 @@ use tandem_execute::{Dialect, RdbWriter};
 use tandem_instance::Instance;
 use tandem_instance::base::random::random_hex;
 use tandem_merge::Cursors;
+use tandem_proto::StoredDatabase;
 use tandem_store::SYSTEM;
 
 /// Interval at which a waiting thread checks its connection and the numbering of the databases.
@@ -214,7 +215,7 @@ impl Follower {
         } else {
             self.instance.store.count()
         };
-        for database in (0..count).chain([SYSTEM]) {
+        for database in StoredDatabase::all(count).chain([SYSTEM]) {
             let mut cursor = Some(0);
             while let Some(from) = cursor {
                 let objects;
@@ -241,7 +242,7 @@ impl Follower {
     }
 
     /// Runs one step of the scan. Returns the objects to write with their databases, and the next cursor.
-    fn scan(&self, number: u32, cursor: u64) -> Result<(Copies, Option<u64>), Error> {
+    fn scan(&self, number: StoredDatabase, cursor: u64) -> Result<(Copies, Option<u64>), Error> {
         let copied = self
             .instance
             .store
@@ -249,7 +250,7 @@ impl Follower {
             .map(|it| copy_objects(it, cursor));
         let (objects, next) = copied.transpose()?.unwrap_or_default();
         let place = match next {
-            0 => (number + 1, 0),
+            0 => (number.next(), 0),
             _ => (number, Cursors::KEYS.first_hash(next)),
         };
         let objects = self.feed.advance(self.client, objects, place)?;

@@ -15,6 +15,7 @@ use tandem_execute::{Commands, KeyState, describe_content};
 use tandem_instance::clock::ClockReading;
 use tandem_lock::Mutex;
 use tandem_merge::{Kind, Object};
+use tandem_proto::StoredDatabase;
 use tandem_store::{Changes, read_copies};
 
 /// The state of a key before its first change.
@@ -42,7 +43,7 @@ pub(crate) type Entries = BTreeMap<Vec<u8>, Option<Entry>>;
 #[derive(Debug, Default)]
 struct KeyChanges {
     /// The stored number of their database.
-    database: u32,
+    database: StoredDatabase,
     followed: BTreeSet<Vec<u8>>,
     entries: Entries,
     /// Size of the commands of all entries.
@@ -50,7 +51,7 @@ struct KeyChanges {
 }
 
 impl KeyChanges {
-    fn follows(&self, database: u32, key: &[u8]) -> bool {
+    fn follows(&self, database: StoredDatabase, key: &[u8]) -> bool {
         self.database == database && self.followed.contains(key)
     }
 
@@ -102,7 +103,7 @@ impl KeyFollowers {
     }
 
     /// Begins to keep changes of a stored database, unless the client follows one already. Returns the followed one.
-    pub(crate) fn open(&self, client: u64, database: u32) -> u32 {
+    pub(crate) fn open(&self, client: u64, database: StoredDatabase) -> StoredDatabase {
         let empty = || KeyChanges {
             database,
             ..KeyChanges::default()
@@ -164,7 +165,7 @@ impl KeyFollowers {
     }
 
     /// Takes a client's changes. `database` differs from the followed one after a `SWAPDB`.
-    pub(crate) fn take(&self, client: u64, database: u32) -> Entries {
+    pub(crate) fn take(&self, client: u64, database: StoredDatabase) -> Entries {
         let mut by_client = self.by_client.lock();
         let Some(changes) = by_client.get_mut(&client) else {
             return Entries::new();
@@ -180,7 +181,7 @@ impl KeyFollowers {
     /// Notes a record while its keys are locked. `marker` is a value that no list contains.
     pub(super) fn note(
         &self,
-        database: u32,
+        database: StoredDatabase,
         record: &Changes<'_>,
         time: ClockReading,
         marker: &[u8],

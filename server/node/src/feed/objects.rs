@@ -7,13 +7,14 @@ use tandem_execute::{KeyState, RdbWriter};
 use tandem_instance::Instance;
 use tandem_instance::clock::ClockReading;
 use tandem_merge::Object;
+use tandem_proto::StoredDatabase;
 use tandem_store::{Database, Numbering, SYSTEM, StoreError, read_copies};
 
 /// Size of the objects that one step of a scan copies.
 pub(super) const STEP_BYTES: usize = 1 << 20;
 
 /// Copies of objects, each with its stored database.
-pub(crate) type Copies = Vec<(u32, Object)>;
+pub(crate) type Copies = Vec<(StoredDatabase, Object)>;
 
 /// Runs one step of a scan. Also returns the next cursor, which is 0 at the end.
 pub(crate) fn copy_objects(database: &Database, cursor: u64) -> Result<(Copies, u64), StoreError> {

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use tandem_merge::Object;
+use tandem_proto::StoredDatabase;
 use tandem_store::SYSTEM;
 use tandem_store::hash::hash_key;
 
@@ -12,7 +13,7 @@ const ENTRY_BYTES: usize = 96;
 const SHARED_BYTES: usize = 64 << 10;
 
 /// A position of the scan: a stored database number and a hash.
-pub(super) type Place = (u32, u64);
+pub(super) type Place = (StoredDatabase, u64);
 
 /// The state that writers share with a scan.
 #[derive(Debug, Default)]
@@ -22,7 +23,7 @@ pub(super) struct Snapshot {
     /// Keys from `next` on that have changed.
     changed: BTreeSet<(Place, Vec<u8>)>,
     /// Old states that the scan has not taken yet, with their databases.
-    saved: Vec<(u32, Object)>,
+    saved: Vec<(StoredDatabase, Object)>,
     changed_bytes: usize,
     saved_bytes: usize,
 }
@@ -39,7 +40,7 @@ pub(super) fn copy_bytes(object: &Object) -> usize {
 impl Snapshot {
     /// Creates the state of a scan of all databases, or only of the system database, which comes last.
     pub(super) fn new(has_keys: bool) -> Self {
-        let next = (if has_keys { 0 } else { SYSTEM }, 0);
+        let next = (if has_keys { StoredDatabase(0) } else { SYSTEM }, 0);
         Self {
             next,
             ..Self::default()
@@ -52,12 +53,12 @@ impl Snapshot {
     }
 
     /// Whether the scan still needs keys of this database.
-    pub(super) fn needs(&self, database: u32) -> bool {
+    pub(super) fn needs(&self, database: StoredDatabase) -> bool {
         database >= self.next.0
     }
 
     /// Saves `before`, the old state of a key that changes, unless the scan has passed the key or it was saved already.
-    pub(super) fn save(&mut self, database: u32, key: &[u8], before: Option<&Object>) {
+    pub(super) fn save(&mut self, database: StoredDatabase, key: &[u8], before: Option<&Object>) {
         let place = (database, hash_key(key));
         if place >= self.next && self.changed.insert((place, key.to_vec())) {
             self.changed_bytes += ENTRY_BYTES + key.len();
@@ -69,9 +70,9 @@ impl Snapshot {
     /// Advances to `next`, given copies of all objects before it. Returns the objects to write.
     pub(super) fn advance(
         &mut self,
-        scanned: Vec<(u32, Object)>,
+        scanned: Vec<(StoredDatabase, Object)>,
         next: Place,
-    ) -> Vec<(u32, Object)> {
+    ) -> Vec<(StoredDatabase, Object)> {
         let ahead = self.changed.split_off(&(next, Vec::new()));
         let passed = std::mem::replace(&mut self.changed, ahead);
         let passed: BTreeSet<Vec<u8>> = passed.into_iter().map(|(_, key)| key).collect();

@@ -13,6 +13,7 @@ use tandem_instance::base::random::random_hex;
 use tandem_instance::clock::ClockReading;
 use tandem_lock::{Condvar, Mutex};
 use tandem_merge::Object;
+use tandem_proto::StoredDatabase;
 use tandem_store::{Changes, Numbering, Observer, SYSTEM, Store, StoreError};
 
 /// Key of the hash in the system database that has the libraries of functions. No other key of it is sent.
@@ -208,9 +209,9 @@ impl Feed {
     pub(super) fn advance(
         &self,
         client: u64,
-        scanned: Vec<(u32, Object)>,
+        scanned: Vec<(StoredDatabase, Object)>,
         next: Place,
-    ) -> Result<Vec<(u32, Object)>, Error> {
+    ) -> Result<Vec<(StoredDatabase, Object)>, Error> {
         let snapshots = &mut self.state.lock().snapshots;
         let mut snapshot = snapshots.remove(&client).ok_or(Error::Replaced)??;
         let objects = snapshot.advance(scanned, next);
@@ -252,7 +253,12 @@ impl Feed {
     }
 
     /// Returns the commands for a record, or `None` if they exceed the backlog.
-    fn describe(&self, database: u32, record: &Changes<'_>, time: ClockReading) -> Option<Vec<u8>> {
+    fn describe(
+        &self,
+        database: StoredDatabase,
+        record: &Changes<'_>,
+        time: ClockReading,
+    ) -> Option<Vec<u8>> {
         let mut out = Commands::new(self.bytes_max.load(Ordering::Relaxed));
         if record.is_flush && database != SYSTEM {
             out.push(&[b"FLUSHDB"]);
@@ -302,7 +308,7 @@ impl Observer for Feed {
         self.is_on.load(Ordering::Relaxed) || self.key_followers.is_on()
     }
 
-    fn changed(&self, database: u32, record: &Changes<'_>) {
+    fn changed(&self, database: StoredDatabase, record: &Changes<'_>) {
         let Some(instance) = self.instance.upgrade() else {
             return;
         };

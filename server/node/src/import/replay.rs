@@ -16,8 +16,8 @@ use tandem_merge::{Draft, Kind};
 use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
 use tandem_proto::number::{parse_f64, parse_i64};
 use tandem_proto::reply::{Protocol, Reply, encoded};
-use tandem_proto::{Code, Refusal};
-use tandem_store::{SYSTEM, StoreError};
+use tandem_proto::{Code, Refusal, StoredDatabase};
+use tandem_store::StoreError;
 
 /// Timeout for compiling libraries of functions.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
@@ -136,7 +136,7 @@ pub(super) fn apply(
             .pubsub
             .publish(topic, args[1], args[2]);
         if let Some(links) = writer.server.links() {
-            links.publish(*database, topic, args[1], args[2]);
+            links.publish(StoredDatabase(*database), topic, args[1], args[2]);
         }
     }
     Ok(())
@@ -267,7 +267,7 @@ pub(super) fn change_libraries(writer: &mut Writer<'_>, args: &[&[u8]]) -> Resul
     let libraries = libraries
         .collect::<Result<Vec<_>, _>>()
         .map_err(|error| failed(&error))?;
-    writer.write(writer.lock(SYSTEM, &[functions::KEY])?, |draft, _| {
+    writer.write(writer.lock_system(functions::KEY)?, |draft, _| {
         if flushes {
             draft.delete(functions::KEY);
         }

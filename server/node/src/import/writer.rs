@@ -10,6 +10,7 @@ use std::sync::Arc;
 use tandem_execute::Env;
 use tandem_instance::import_state::{MARKER_KEY, Marker};
 use tandem_merge::{Draft, EffectWriter, NEVER, Stamp};
+use tandem_proto::StoredDatabase;
 use tandem_store::{Database, Locked, LockedView, SYSTEM, StoreError};
 
 /// Returns a draft for which nothing has expired.
@@ -52,7 +53,7 @@ impl<'s> Writer<'s> {
     }
 
     /// Returns the stored number of a database of the source.
-    pub(super) fn stored(&self, number: u32) -> u32 {
+    pub(super) fn stored(&self, number: u32) -> StoredDatabase {
         let numberings = self.server.instance.store.numberings();
         numberings.current().stored(number)
     }
@@ -68,6 +69,16 @@ impl<'s> Writer<'s> {
         Ok(self
             .database(number)?
             .lock_keys(keys.iter().copied(), now)?)
+    }
+
+    /// Locks a key of the system database, which has no number that a client could select.
+    pub(super) fn lock_system(&self, key: &[u8]) -> Result<Locked<'s>, ImportError> {
+        let instance = &self.server.instance;
+        let now = instance.clock.now();
+        Ok(instance
+            .store
+            .open_stored(SYSTEM)?
+            .lock_keys([key].into_iter(), now)?)
     }
 
     pub(super) fn lock_all(&self, number: u32) -> Result<Locked<'s>, ImportError> {
@@ -191,7 +202,7 @@ impl<'s> Writer<'s> {
         self.sync()?;
         let text = marker.map(serde_json::to_vec).transpose();
         let text = text.map_err(|error| ImportError::System(error.into()))?;
-        self.write(self.lock(SYSTEM, &[MARKER_KEY])?, |draft, _| {
+        self.write(self.lock_system(MARKER_KEY)?, |draft, _| {
             match text {
                 Some(text) => draft.set(MARKER_KEY, &text, NEVER),
                 None => _ = draft.delete(MARKER_KEY),

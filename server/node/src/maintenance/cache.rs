@@ -25,8 +25,8 @@ use tandem_instance::base::publication::{Topic, USES_CHANNEL};
 use tandem_instance::freshness::Service;
 use tandem_link::quorum::Gate;
 use tandem_merge::Stamp;
-use tandem_proto::ServerId;
 use tandem_proto::status::LinkState;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::usage::{Counting, Coverage, KeyUse, Totals};
 use tandem_store::{Database, StoreError};
 
@@ -220,7 +220,7 @@ impl<'s> Cache<'s> {
             }
             // The empty message tells replicas and peers that started empty not to evict this data either.
             if let Some(links) = self.server.links() {
-                links.publish(0, Topic::ShardChannel, USES_CHANNEL, &[]);
+                links.publish(StoredDatabase(0), Topic::ShardChannel, USES_CHANNEL, &[]);
             }
             return None;
         }

@@ -29,7 +29,7 @@ pub(crate) fn run(server: &Server) {
                 Err(error) => {
                     // The tree logs its damage and its stalls.
                     let error = &error as &dyn std::error::Error;
-                    tracing::debug!(error, database = database.number, "compaction failed");
+                    tracing::debug!(error, database = database.number.0, "compaction failed");
                 }
             }
         }

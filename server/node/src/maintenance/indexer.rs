@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use tandem_proto::StoredDatabase;
 use tandem_store::usage::{Coverage, Usage};
 use tandem_store::{Database, Store, StoreError};
 
@@ -23,11 +24,11 @@ const PERIOD_SAVE: Duration = Duration::from_secs(5);
 pub(super) struct Indexer<'i> {
     instance: &'i Instance,
     /// Database and hash of the large collections that are measured next.
-    unmeasured: Vec<(u32, u64)>,
+    unmeasured: Vec<(StoredDatabase, u64)>,
     /// When the last of them was measured.
     measured: Instant,
     /// Since when the scan of a database has progress that is not stored.
-    unsaved: BTreeMap<u32, Instant>,
+    unsaved: BTreeMap<StoredDatabase, Instant>,
     /// The thread that stores it. Writers wait for the checks of this one, so it must not wait for the disk.
     saving: Option<JoinHandle<()>>,
 }

@@ -63,7 +63,7 @@ fn serve(server: &Server, database: &Database) {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(
             error,
-            database = database.number,
+            database = database.number.0,
             "checkpoint for COMPACT failed"
         );
     }
@@ -71,7 +71,7 @@ fn serve(server: &Server, database: &Database) {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(
             error,
-            database = database.number,
+            database = database.number.0,
             "COMPACT failed; send it again"
         );
     }

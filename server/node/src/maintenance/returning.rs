@@ -9,8 +9,8 @@ use tandem_instance::Instance;
 use tandem_instance::freshness::Service;
 use tandem_instance::identity::{Filling, StoredRole};
 use tandem_link::freshness::{CURRENT_MS, Evidence, Need, Standing, Wait};
-use tandem_proto::Epoch;
 use tandem_proto::status::LinkKind;
+use tandem_proto::{Epoch, StoredDatabase};
 use tandem_replication::state::upstream::Upstream;
 use tokio::task::block_in_place;
 use tokio::time::sleep;
@@ -165,6 +165,6 @@ fn has_moved_partition(instance: &Instance) -> bool {
     let Some(layout) = instance.shards.layout() else {
         return false;
     };
-    let mut stays = (0..instance.store.count()).filter_map(|it| layout.stay(it));
+    let mut stays = StoredDatabase::all(instance.store.count()).filter_map(|it| layout.stay(it));
     stays.any(|it| it.is_served && it.moves > 0)
 }

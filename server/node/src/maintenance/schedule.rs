@@ -14,8 +14,8 @@ use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::freshness::Service;
 use tandem_instance::identity::{StoredRole, Target};
 use tandem_link::quorum::Gate;
-use tandem_proto::ServerId;
 use tandem_proto::status::LinkKind;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_replication::links::heartbeats;
 use tandem_store::database::Retention;
 use tandem_store::{Database, Lsn};
@@ -84,7 +84,7 @@ fn confirm_claims(server: &Server) {
     }
 }
 
-fn write_heartbeats(server: &Server, awaited: &BTreeSet<u32>) {
+fn write_heartbeats(server: &Server, awaited: &BTreeSet<StoredDatabase>) {
     if let Some(links) = server.links()
         && !server.failover.is_running()
         && heartbeats::write(&server.instance, links, awaited, &server.upkeep.counts)

@@ -9,6 +9,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+use tandem_proto::StoredDatabase;
 use tandem_store::background::lower_priority;
 use tandem_store::checked_json;
 use tandem_store::database::ScrubStage;
@@ -32,7 +33,7 @@ const HELD_PERIOD: Duration = Duration::from_millis(20);
 /// The place in a pass. Databases are verified in the order of their numbers.
 #[derive(Debug, Clone, Copy, Default, Serialize, Deserialize)]
 struct Pass {
-    database: u32,
+    database: StoredDatabase,
     stage: ScrubStage,
     /// Time that all processes have spent on the pass.
     worked_ms: u64,

@@ -11,6 +11,7 @@ use tandem_config::OnAbsentSite;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_link::freshness::{Admission, Limit, Unconfirmed};
 use tandem_merge::{Dot, Origin};
+use tandem_proto::StoredDatabase;
 use tokio::time::sleep;
 
 /// Interval between decisions, and between looks at the setting while it is off.
@@ -18,7 +19,7 @@ const PERIOD: Duration = Duration::from_millis(20);
 const IDLE_PERIOD: Duration = Duration::from_millis(250);
 
 /// The last local write to each database.
-type Position = Vec<(u32, Dot)>;
+type Position = Vec<(StoredDatabase, Dot)>;
 
 /// The writes of one origin that each site has not confirmed.
 #[derive(Default)]

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use tandem_instance::Instance;
 use tandem_instance::base::memory;
 use tandem_merge::Origin;
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_replication::Links;
 use tandem_store::Database;
 
@@ -37,13 +37,13 @@ pub struct Sweeper {
     /// Stripe and database at which the next round begins, so that none starves.
     hand: usize,
     /// The records of the replicas, by database.
-    replicas: HashMap<u32, ReplicaRecords>,
+    replicas: HashMap<StoredDatabase, ReplicaRecords>,
     /// Earliest and latest time of the next check of remaining keys, by database.
-    recalls: HashMap<u32, (Instant, Instant)>,
+    recalls: HashMap<StoredDatabase, (Instant, Instant)>,
     /// By database: the origins whose group may still have unreplicated writes, and since when that is known.
-    unsettled: HashMap<u32, Vec<(Origin, Instant)>>,
+    unsettled: HashMap<StoredDatabase, Vec<(Origin, Instant)>>,
     /// Databases with keys that wait for the replicas, whose pings do not count as news.
-    awaiting_replicas: BTreeSet<u32>,
+    awaiting_replicas: BTreeSet<StoredDatabase>,
 }
 
 impl Sweeper {
@@ -125,7 +125,7 @@ impl Sweeper {
                 if !database.log.is_full() {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
-                        database = database.number,
+                        database = database.number.0,
                         "failed to remove expired keys, retrying"
                     );
                 }

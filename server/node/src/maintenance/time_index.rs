@@ -36,7 +36,7 @@ pub(crate) fn run(server: &Server) {
                 Err(error) => {
                     tracing::warn!(
                         error = &error as &dyn std::error::Error,
-                        database = database.number,
+                        database = database.number.0,
                         "failed to index stored keys by their expiry, retrying"
                     );
                     pause = RETRY_PAUSE;

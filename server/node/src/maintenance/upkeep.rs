@@ -127,7 +127,7 @@ fn write_checkpoint(database: &Database, point: &HoldPoint) {
     if let Err(error) = database.checkpoint() {
         tracing::warn!(
             error = &error as &dyn std::error::Error,
-            database = database.number,
+            database = database.number.0,
             "checkpoint failed, retrying"
         );
     }
@@ -141,7 +141,7 @@ pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> Lsn, keep:
     for database in instance.store.opened() {
         if database.log.is_full() && database.flush_all().is_ok() {
             tracing::info!(
-                database = database.number,
+                database = database.number.0,
                 "log is writable again, accepting writes"
             );
         }
@@ -159,11 +159,16 @@ pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> Lsn, keep:
         match database.purge(horizon(database), keep) {
             Ok((0, _)) => {}
             Ok((segments, overrun)) => {
-                tracing::info!(database = database.number, segments, overrun, "log purged");
+                tracing::info!(
+                    database = database.number.0,
+                    segments,
+                    overrun,
+                    "log purged"
+                );
             }
             Err(error) => tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                database = database.number,
+                database = database.number.0,
                 "log not purged"
             ),
         }

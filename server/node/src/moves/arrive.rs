@@ -60,7 +60,7 @@ pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>, id: Move, sour
         if let Err(error) = carried.and(session) {
             let reason = error.to_string();
             if reason != failure {
-                tracing::info!(partition = id.partition, reason, "move interrupted");
+                tracing::info!(partition = id.partition.0, reason, "move interrupted");
             }
             server.arrivals.explain(id.partition, &reason);
             failure = reason;
@@ -117,7 +117,7 @@ impl Carrier<'_> {
         }
         let status = self.call(ShardsCommand::Status).await?;
         let status: ShardStatus = serde_json::from_slice(status.as_bytes().unwrap_or_default())?;
-        let reported = status.loads.get(&self.id.partition).copied();
+        let reported = status.loads.get(&self.id.partition.0).copied();
         let load = Load {
             disk_bytes: size as u64,
             ..reported.unwrap_or_default()

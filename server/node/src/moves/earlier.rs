@@ -2,6 +2,7 @@
 
 use super::definitions::Definitions;
 use crate::state::server::Server;
+use tandem_proto::StoredDatabase;
 
 /// Replaces the libraries and users with those of an old shard that runs an earlier release.
 pub(super) fn mirror(own: &mut Definitions, theirs: &Definitions) {
@@ -11,7 +12,7 @@ pub(super) fn mirror(own: &mut Definitions, theirs: &Definitions) {
 
 /// Whether no client depends on the local definitions, because no partition is served here.
 pub(super) fn may_replace(server: &Server) -> bool {
-    server.parts_of(0).next().is_none()
+    server.parts_of(StoredDatabase(0)).next().is_none()
 }
 
 /// Whether the stored definitions were left by an earlier release on a volume that is now used again.

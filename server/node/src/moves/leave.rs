@@ -9,8 +9,8 @@ use tandem_instance::base::memory;
 use tandem_link::Hello;
 use tandem_link::shards::{MoveError, leave, require};
 use tandem_link::source::Receiver;
-use tandem_proto::ShardId;
 use tandem_proto::shards::Move;
+use tandem_proto::{ShardId, StoredDatabase};
 use tandem_replication::pipe::pieces::{PIECE_BYTES, PIECE_BYTES_MAX, SentPiece};
 use tandem_replication::pipe::single::{self, Tunnel};
 use tandem_replication::state::shared::Shared;
@@ -67,7 +67,7 @@ pub(crate) async fn pull(
 }
 
 /// Starts the session that sends a partition to the shard `to`.
-fn begin(shared: Arc<Shared>, database: u32, to: ShardId) -> Tunnel {
+fn begin(shared: Arc<Shared>, database: StoredDatabase, to: ShardId) -> Tunnel {
     let (pipe, far) = new_pipe(&shared);
     let receiver = Arc::new(OnceLock::new());
     let known = Arc::clone(&receiver);

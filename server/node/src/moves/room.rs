@@ -5,8 +5,8 @@ use anyhow::{Result, ensure};
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::shards::Member as _;
-use tandem_proto::Address;
 use tandem_proto::shards::Load;
+use tandem_proto::{Address, StoredDatabase};
 use tandem_replication::peers::Peers;
 use tandem_replication::state::shared::Shared;
 use tandem_store::resync::spare_bytes;
@@ -15,7 +15,11 @@ use tokio::task::block_in_place;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fails if a partition would exceed `maxdata`, or fill the volume of this instance or of one that copies from it.
-pub(super) async fn check(shared: &Arc<Shared>, partition: u32, load: Load) -> Result<()> {
+pub(super) async fn check(
+    shared: &Arc<Shared>,
+    partition: StoredDatabase,
+    load: Load,
+) -> Result<()> {
     check_maxdata(shared, load.data_bytes)?;
     check_volumes(shared, partition, load.disk_bytes).await
 }
@@ -40,7 +44,11 @@ fn check_maxdata(shared: &Shared, data_bytes: u64) -> Result<()> {
     Ok(())
 }
 
-async fn check_volumes(shared: &Arc<Shared>, partition: u32, disk_bytes: u64) -> Result<()> {
+async fn check_volumes(
+    shared: &Arc<Shared>,
+    partition: StoredDatabase,
+    disk_bytes: u64,
+) -> Result<()> {
     let instance = &shared.instance;
     let store = &instance.store;
     // What an interrupted copy has brought takes no further space.

@@ -15,8 +15,8 @@ use std::time::Instant;
 use tandem_instance::Instance;
 use tandem_instance::base::inbox::Inbox;
 use tandem_instance::base::log_limiter::LogLimiter;
-use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
+use tandem_proto::{ProtocolError, StoredDatabase};
 use tandem_store::cells::{Cells, ReadAhead};
 use tandem_store::{Access, DirectReader};
 
@@ -225,7 +225,7 @@ impl Batch {
     ) -> bool {
         let (mut input, session, _) = connection.parts();
         let instance = &server.instance;
-        let mut lists: BTreeMap<u32, Option<ReadAhead<'_>>> = BTreeMap::new();
+        let mut lists: BTreeMap<StoredDatabase, Option<ReadAhead<'_>>> = BTreeMap::new();
         for command in &self.commands[..self.count] {
             let args = command.args.view(input);
             if let Some(spec) = command.lookup.spec.filter(|_| !args.is_empty()) {

@@ -13,6 +13,7 @@ use tandem_execute::with_time_limit;
 use tandem_instance::base::inbox::{Inbox, Message, Ticket};
 use tandem_instance::base::writes::Write;
 use tandem_lock::Mutex;
+use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandSpec, Named};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::value::encode_command_into;
@@ -80,7 +81,7 @@ impl BlockedRequest {
     }
 
     /// Sends the reply. `write` is the record that the reply depends on.
-    pub fn answer(&self, reply: Vec<u8>, write: Option<(u32, Receipt)>) {
+    pub fn answer(&self, reply: Vec<u8>, write: Option<(StoredDatabase, Receipt)>) {
         let write = write.map(|(database, receipt)| Write::new(database, &receipt));
         let writes = write.into_iter().collect();
         self.inbox.send(Message::Reply(self.ticket, reply, writes));

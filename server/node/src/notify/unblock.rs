@@ -14,6 +14,7 @@ use tandem_instance::base::inbox::Message;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::base::random::random_u64;
 use tandem_merge::EffectWriter;
+use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandId, CommandSpec, KeyPosition};
 use tandem_proto::reply::Reply;
 use tandem_store::{Database, Locked, LockedView, Receipt, StoreError};
@@ -26,7 +27,7 @@ pub struct Answer {
     /// How long the command took.
     took: Duration,
     /// Database and record that the reply depends on.
-    pub write: (u32, Receipt),
+    pub write: (StoredDatabase, Receipt),
 }
 
 impl Answer {

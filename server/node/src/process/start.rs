@@ -190,7 +190,7 @@ impl Running {
                 is_synced = false;
                 tracing::error!(
                     error = &error as &dyn std::error::Error,
-                    database = database.number,
+                    database = database.number.0,
                     "log may be incomplete on disk"
                 );
             }

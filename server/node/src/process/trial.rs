@@ -9,6 +9,7 @@ use tandem_execute::{KeyState, RdbWriter};
 use tandem_link::Frontier;
 use tandem_link::backup::{Compared, Digest, Restore, Restored};
 use tandem_merge::stamp::stamp_of_ms;
+use tandem_proto::StoredDatabase;
 use tandem_store::disk::RealDisk;
 use tandem_store::tree::Engine;
 use tandem_store::{Options, Store, read_copies};
@@ -42,7 +43,7 @@ impl Trial {
             |_, _| {},
         )?;
         Ok(Self {
-            restore: Restore::new(store.open_stored(0)?, BTreeSet::new()),
+            restore: Restore::new(store.open_stored(StoredDatabase(0))?, BTreeSet::new()),
             store,
             _scratch: scratch,
         })
@@ -55,7 +56,7 @@ impl Trial {
 
     /// Writes the keys that have not expired at `wall_ms` to an RDB file, as those of the database `number`.
     pub fn write_keys(&self, number: u32, wall_ms: u64, file: &mut RdbWriter<'_>) -> Result<()> {
-        let database = self.store.open_stored(0)?;
+        let database = self.store.open_stored(StoredDatabase(0))?;
         let (origins, mut cursor) = (database.commit().history.origins.clone(), Some(0));
         while let Some(from) = cursor {
             let (objects, next) = copy_objects(database, from)?;
@@ -78,7 +79,7 @@ impl Trial {
 
     /// Fails if the result differs from a digest. Without one, all keys count as left out.
     pub fn compare(&self, digest: Option<&Digest>) -> Result<Compared> {
-        let database = self.store.open_stored(0)?;
+        let database = self.store.open_stored(StoredDatabase(0))?;
         let Some(digest) = digest else {
             return Ok(Compared {
                 equal: 0,

@@ -176,7 +176,7 @@ fn describe(database: &Database, numbering: &Numbering, fold: Fold) -> DatabaseS
     DatabaseStatus {
         database: database.number,
         selected_as: Some(numbering.number_of(database.number))
-            .filter(|number| *number != database.number),
+            .filter(|number| *number != database.number.0),
         version_vector: summaries.chain(listed.filter_map(row_of)).collect(),
         segment: position.segment,
         offset: position.offset,

@@ -10,7 +10,7 @@ use tandem_link::quorum::Gate;
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{Health, Roster, SLOTS, slots_of};
 use tandem_proto::status::LinkKind;
-use tandem_proto::{Address, InstanceId, ShardId, Side};
+use tandem_proto::{Address, InstanceId, ShardId, Side, StoredDatabase};
 use tandem_script::{Digest, digest};
 
 /// An instance of a shard, or an address of it.
@@ -70,11 +70,11 @@ impl Topology {
         };
         let (map, is_primary) = (&layout.assignment.map, instance.is_writable());
         // A mark can name a shard that the map does not have yet.
-        let owner = |(number, entry): (u32, &tandem_proto::shards::Partition)| {
+        let owner = |(number, entry): (StoredDatabase, &tandem_proto::shards::Partition)| {
             let owner = layout.owner(number);
             layout.shard(owner).map_or(entry.shard, |_| owner)
         };
-        let owners: Vec<ShardId> = map.numbered().map(owner).collect();
+        let owners: Vec<ShardId> = layout.entries().map(owner).collect();
         let own_id = instance.meta().instance_id;
         let shards = map.shards.iter().filter_map(|(number, shard)| {
             let id = |part: &str| digest(format!("{}/{number}/{part}", map.id).as_bytes());

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use tandem_lock::{Mutex, order};
+use tandem_proto::StoredDatabase;
 use tandem_store::checked_json;
 use tandem_store::disk::{Disk, RealDisk};
 
@@ -15,13 +16,13 @@ const FILE: &str = "compact.json";
 /// The contents of the file.
 #[derive(Serialize, Deserialize)]
 struct Stored {
-    databases: VecDeque<u32>,
+    databases: VecDeque<StoredDatabase>,
 }
 
 /// Stored numbers of databases. The first stays until it has been served, so that `INFO` shows no gap.
 #[derive(Debug, Default)]
 pub(crate) struct CompactRequests {
-    queue: Mutex<VecDeque<u32>, order::Innermost>,
+    queue: Mutex<VecDeque<StoredDatabase>, order::Innermost>,
     /// Held while the file is written, so that an older queue never replaces a newer one.
     storing: Mutex<()>,
 }
@@ -61,7 +62,7 @@ impl CompactRequests {
         RealDisk.replace(path, &checked_json::encode(&Stored { databases })?)
     }
 
-    pub(crate) fn add(&self, database: u32) {
+    pub(crate) fn add(&self, database: StoredDatabase) {
         let mut queue = self.queue.lock();
         // The checkpoint of the first may have begun before the client's last write.
         if !queue.iter().skip(1).any(|waiting| *waiting == database) {
@@ -69,7 +70,7 @@ impl CompactRequests {
         }
     }
 
-    pub(crate) fn first(&self) -> Option<u32> {
+    pub(crate) fn first(&self) -> Option<StoredDatabase> {
         self.queue.lock().front().copied()
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 use tandem_merge::{Concurrency, EffectWriter};
+use tandem_proto::StoredDatabase;
 use tandem_store::database::KeyVersion;
 use tokio::sync::oneshot;
 
@@ -18,7 +19,7 @@ pub struct Detached {
 /// The state of the instance, a change of which voids an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Circumstances {
-    pub(crate) database: u32,
+    pub(crate) database: StoredDatabase,
     pub(crate) concurrency: Concurrency,
     pub(crate) quorum_generation: u64,
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tandem_lock::{Mutex, order};
+use tandem_proto::StoredDatabase;
 use tandem_proto::shards::Load;
 
 use tandem_instance::Instance;
@@ -20,7 +21,7 @@ pub(crate) struct Loads {
     /// Commands since the last sample, by partition.
     counts: Vec<AtomicU64>,
     /// The time of that sample, and the average so far.
-    rates: Mutex<BTreeMap<u32, (Instant, Option<f64>)>, order::Load>,
+    rates: Mutex<BTreeMap<StoredDatabase, (Instant, Option<f64>)>, order::Load>,
 }
 
 impl Loads {
@@ -32,9 +33,9 @@ impl Loads {
     }
 
     #[inline]
-    pub(crate) fn count(&self, partition: u32) {
+    pub(crate) fn count(&self, partition: StoredDatabase) {
         if fastrand::u8(..SAMPLING) == 0 {
-            self.counts[partition as usize].fetch_add(SAMPLING.into(), Ordering::Relaxed);
+            self.counts[partition.index()].fetch_add(SAMPLING.into(), Ordering::Relaxed);
         }
     }
 
@@ -43,6 +44,7 @@ impl Loads {
         let mut rates = self.rates.lock();
         rates.retain(|number, _| instance.shards.serves(*number));
         let served = (0..)
+            .map(StoredDatabase)
             .zip(&self.counts)
             .filter(|(number, _)| instance.shards.serves(*number));
         let loads = served.map(|(number, count)| {
@@ -65,7 +67,7 @@ impl Loads {
                 data_bytes: database.map_or(0, |it| it.cells.usage.totals().bytes),
                 commands: rate.map(|rate| rate as u64),
             };
-            (number, load)
+            (number.0, load)
         });
         loads.collect()
     }

@@ -6,6 +6,7 @@ use crate::notify::tracking::Tracker;
 use std::sync::{Arc, Weak};
 use tandem_instance::Instance;
 use tandem_instance::base::inbox::Message;
+use tandem_proto::StoredDatabase;
 use tandem_store::Listener;
 
 impl Server {
@@ -20,13 +21,18 @@ impl Server {
     }
 
     /// Iterates over the stored databases that a client sees as one while it has selected `selected`.
-    pub(crate) fn parts_of(&self, selected: u32) -> impl Iterator<Item = u32> {
+    pub(crate) fn parts_of(
+        &self,
+        selected: StoredDatabase,
+    ) -> impl Iterator<Item = StoredDatabase> {
         let numbers = if self.instance.shards.is_enabled() {
             0..self.instance.store.count()
         } else {
-            selected..selected + 1
+            selected.0..selected.0 + 1
         };
-        numbers.filter(|number| self.instance.shards.shows(*number))
+        numbers
+            .map(StoredDatabase)
+            .filter(|number| self.instance.shards.shows(*number))
     }
 
     /// Returns the mode that `INFO` and `HELLO` report.
@@ -47,7 +53,7 @@ impl Server {
     }
 
     /// Returns a number that changes when a partition leaves and comes back.
-    pub(crate) fn stay_of(&self, number: u32) -> u64 {
+    pub(crate) fn stay_of(&self, number: StoredDatabase) -> u64 {
         self.instance
             .store
             .get(number)
@@ -55,7 +61,7 @@ impl Server {
     }
 
     /// Whether a partition belongs to another shard. If it was here, all instances of that shard have it on disk.
-    pub(crate) fn is_elsewhere(&self, number: u32) -> bool {
+    pub(crate) fn is_elsewhere(&self, number: StoredDatabase) -> bool {
         let database = self.instance.store.get(number);
         database.is_some_and(|it| it.place().is_absent())
     }
@@ -86,7 +92,11 @@ struct ServedChanges(Weak<Instance>, Arc<Tracker>);
 
 impl Listener for ServedChanges {
     fn changed(&self, hash: u64, key: &[u8]) {
-        let serves = |it: Arc<Instance>| it.shards.served_database_of(key, 0).is_some();
+        let serves = |it: Arc<Instance>| {
+            it.shards
+                .served_database_of(key, StoredDatabase(0))
+                .is_some()
+        };
         if self.1.has_clients() && self.0.upgrade().is_some_and(serves) {
             self.1.changed(hash, key);
         }

@@ -21,7 +21,7 @@ use tandem_instance::base::publication::{Subscriptions, Topic};
 use tandem_lock::{Mutex, order};
 use tandem_proto::command::{Flags, Named};
 use tandem_proto::reply::Protocol;
-use tandem_proto::{Code, Refusal};
+use tandem_proto::{Code, Refusal, StoredDatabase};
 use tandem_replication::backup::session::Transfer;
 use tandem_store::Numbering;
 
@@ -39,7 +39,7 @@ pub struct Session {
     /// Name set by `CLIENT SETNAME`.
     pub name: Vec<u8>,
     /// Stored number of the selected database.
-    pub database: u32,
+    pub database: StoredDatabase,
     /// Whether the server is part of a shard. The client then sees every partition as database 0.
     is_sharded: bool,
     /// The numbering for the current command.
@@ -145,7 +145,7 @@ impl Session {
     }
 
     /// Returns the number under which the client sees a stored database.
-    pub fn number_of(&self, stored: u32) -> u32 {
+    pub fn number_of(&self, stored: StoredDatabase) -> u32 {
         if self.is_sharded {
             return 0;
         }
@@ -153,7 +153,7 @@ impl Session {
     }
 
     /// Returns the stored database that the client means by a number. In a shard, that is the current partition.
-    pub fn stored(&self, number: u32) -> u32 {
+    pub fn stored(&self, number: u32) -> StoredDatabase {
         if self.is_sharded {
             return self.database;
         }

@@ -7,8 +7,8 @@ use tandem_instance::base::machine::now;
 use tandem_link::Frontier;
 use tandem_link::source::Receiver;
 use tandem_merge::Dot;
-use tandem_proto::ServerId;
 use tandem_proto::status::LinkKind;
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// Time for which a cluster may confirm nothing before it counts as absent. Confirmations take about two seconds.
 const STALL_MS: u64 = 5_000;
@@ -36,7 +36,7 @@ enum Receipts {
     /// Its link, if it is connected.
     Link(Option<Arc<Receiver>>),
     /// By database: the id of the duplication, and the records that the catalog lists as confirmed.
-    Catalog(BTreeMap<u32, (u64, Frontier)>),
+    Catalog(BTreeMap<StoredDatabase, (u64, Frontier)>),
 }
 
 /// Another site at one moment.
@@ -49,7 +49,7 @@ pub(crate) struct Site {
 
 impl Site {
     /// Whether the site is sent the writes to a database.
-    pub(crate) fn shares(&self, database: u32) -> bool {
+    pub(crate) fn shares(&self, database: StoredDatabase) -> bool {
         match &self.receipts {
             Receipts::Link(_) => true,
             Receipts::Catalog(all) => all.contains_key(&database),
@@ -57,7 +57,7 @@ impl Site {
     }
 
     /// Whether the site has confirmed a record.
-    pub(crate) fn holds(&self, server: &Server, database: u32, dot: Dot) -> bool {
+    pub(crate) fn holds(&self, server: &Server, database: StoredDatabase, dot: Dot) -> bool {
         let (id, confirmed) = match &self.receipts {
             Receipts::Link(link) => return link.as_ref().is_some_and(|it| it.holds(database, dot)),
             Receipts::Catalog(all) => match all.get(&database) {

@@ -11,6 +11,7 @@ use tandem_instance::base::allowance::Allowance;
 use tandem_instance::patience::{Patience, Replacement, Stake};
 use tandem_link::quorum::Gate;
 use tandem_merge::{Concurrency, EffectWriter, Stamp};
+use tandem_proto::StoredDatabase;
 use tandem_store::{Lsn, Receipt};
 
 /// Limits of replies that wait for a client (`client-output-buffer-limit`).
@@ -97,7 +98,7 @@ pub struct Timing {
 /// State of a turn, including the databases whose log has to be written at its end.
 #[derive(Debug)]
 pub struct Turn {
-    pub(crate) touched: SmallVec<[(u32, Lsn); 2]>,
+    pub(crate) touched: SmallVec<[(StoredDatabase, Lsn); 2]>,
     /// Index in `touched` by the low byte of the database. An index that leads to another database is out of date.
     touched_at: [u16; 256],
     /// Replies to blocked clients, sent after the log was written.
@@ -204,9 +205,9 @@ impl Turn {
 
     /// Notes a write, so that the log is written up to it at the end of the turn.
     #[inline]
-    pub fn wrote(&mut self, database: u32, receipt: &Receipt) {
+    pub fn wrote(&mut self, database: StoredDatabase, receipt: &Receipt) {
         self.allowance.spend(receipt.bytes);
-        let at = &mut self.touched_at[usize::from(database as u8)];
+        let at = &mut self.touched_at[usize::from(database.0 as u8)];
         match self.touched.get_mut(usize::from(*at)) {
             Some((number, lsn)) if *number == database => *lsn = (*lsn).max(receipt.lsn),
             _ => {

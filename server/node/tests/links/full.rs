@@ -9,8 +9,8 @@ use crate::support::{Node, Setup, converged, start_diverged, until};
 use std::path::Path;
 use tandem_config::Config;
 use tandem_instance::base::writes::Write;
-use tandem_proto::Epoch;
 use tandem_proto::status::LinkState::{FullResync, Streaming};
+use tandem_proto::{Epoch, StoredDatabase};
 use tandem_store::Lsn;
 
 /// Bytes per second at which a throttled receiver accepts a state.
@@ -60,7 +60,7 @@ async fn a_new_replica_gets_a_full_resync_when_the_log_is_purged() {
     took(&replica, 1).await;
     assert_eq!(primary.links.served(), (1, 0));
     let write = Write {
-        database: 0,
+        database: StoredDatabase(0),
         dot,
         lsn: Lsn::ZERO,
     };

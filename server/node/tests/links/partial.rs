@@ -5,7 +5,7 @@ use std::time::Duration;
 use tandem_instance::base::writes::Write;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Streaming;
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 
 async fn pair() -> ([tempfile::TempDir; 2], [Node; 2]) {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
@@ -71,7 +71,7 @@ async fn a_replica_forwards_records_to_its_own_replica() {
     assert_eq!(last.instance.meta().server_id, ServerId(1));
     let head = primary.database(3).commit().head();
     let write = Write {
-        database: 3,
+        database: StoredDatabase(3),
         dot,
         lsn: head,
     };

@@ -16,7 +16,7 @@ use tandem_link::proof::Challenge;
 use tandem_merge::{Dot, Effect, EffectWriter, NEVER, Objects, Origin, Watermarks};
 use tandem_node::notify::Frontend;
 use tandem_proto::status::{LinkState, LinkStatus};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_replication::Links;
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
@@ -200,7 +200,11 @@ impl Node {
     }
 
     pub(crate) fn database(&self, number: u32) -> Arc<Database> {
-        let database = self.instance.store.database(number).expect("opens");
+        let database = self
+            .instance
+            .store
+            .database(StoredDatabase(number))
+            .expect("opens");
         Arc::clone(database.expect("exists"))
     }
 
@@ -276,7 +280,7 @@ impl Node {
     }
 
     pub(crate) fn get(&self, number: u32, key: &str) -> Option<String> {
-        let database = self.instance.store.get(number)?;
+        let database = self.instance.store.get(StoredDatabase(number))?;
         let wall = self.instance.clock.now();
         let locked = database.lock_one(key.as_bytes(), wall).expect("locks");
         let value = locked.read(|view| {
@@ -291,7 +295,7 @@ impl Node {
     /// Every visible string of a database.
     pub(crate) fn all(&self, number: u32) -> BTreeMap<String, String> {
         let mut out = BTreeMap::new();
-        let Some(database) = self.instance.store.get(number) else {
+        let Some(database) = self.instance.store.get(StoredDatabase(number)) else {
             return out;
         };
         let origins = database.commit().history.origins.clone();
@@ -309,7 +313,7 @@ impl Node {
 
     /// Returns the highest sequence by origin.
     pub(crate) fn vector(&self, number: u32) -> BTreeMap<Origin, u64> {
-        let Some(database) = self.instance.store.get(number) else {
+        let Some(database) = self.instance.store.get(StoredDatabase(number)) else {
             return BTreeMap::new();
         };
         let commit = database.commit();

@@ -10,7 +10,7 @@ use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, V
 use tandem_merge::{Kind, Origin, OriginIndex, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Refused;
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_store::{SYSTEM, StoreError};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -72,7 +72,7 @@ async fn an_oversized_hello_is_refused_by_its_header() {
     let mut frame = Vec::new();
     let mut long = hello("wrong");
     long.databases = vec![HelloDatabase {
-        number: 0,
+        number: StoredDatabase(0),
         origins: Origins::default(),
         vv: VersionVector::new(),
         requested_resync: None,
@@ -106,7 +106,7 @@ async fn a_hello_with_the_secret_may_list_all_databases_with_many_origins() {
         requested_resync: None,
     };
     let mut long = hello("right");
-    long.databases = (0..=SYSTEM).map(database).collect();
+    long.databases = (0..=SYSTEM.0).map(StoredDatabase).map(database).collect();
     let mut frame = Vec::new();
     Message::Hello(Box::new(long)).encode(&mut frame);
     assert!(frame.len() > 16 << 20);
@@ -244,7 +244,7 @@ async fn a_clone_is_believed_only_from_a_side_that_proved_the_secret() {
         epoch: Epoch(1),
         port: 1,
         databases: vec![WelcomeDatabase {
-            number: 0,
+            number: StoredDatabase(0),
             origins,
             vv,
             verdict: Verdict::Partial,

@@ -5,6 +5,7 @@ use crate::support::{Client, Site, simple, until, wait_for_replica};
 use std::io::{ErrorKind, Read as _};
 use std::time::Duration;
 use tandem_instance::base::machine::Machine;
+use tandem_proto::StoredDatabase;
 use tandem_proto::value::{Value, encode_command};
 use tandem_store::disk::SYNC_STEP_BYTES;
 
@@ -52,7 +53,9 @@ fn a_full_disk_holds_back_every_reply_of_a_connection_that_is_served_twice_in_a_
     gate.open(Some(1));
     assert_eq!(other.reply(), simple("OK"));
 
-    until("a full disk", || site.database(0).log.is_full());
+    until("a full disk", || {
+        site.database(StoredDatabase(0)).log.is_full()
+    });
     assert_silent(&client, &mut other);
     gate.open(None);
     for _ in 0..64 {
@@ -70,7 +73,7 @@ fn with_always_a_reply_waits_for_all_databases_that_were_written_to() {
     }
 
     gate.hold_syncs("db1");
-    let [last, held] = [0, 1].map(|number| site.database(number));
+    let [last, held] = [0, 1].map(|number| site.database(StoredDatabase(number)));
     let before = last.log.written();
     // In one piece, because the server runs no further input while it withholds a reply.
     client.send(b"SELECT 1\r\nSET k after\r\nSELECT 0\r\nSET k after\r\n");
@@ -141,7 +144,7 @@ fn a_log_that_grows_quickly_is_synced_ahead_of_the_timer() {
     wait_for_replica(&primary, &replica);
     let value = vec![b'x'; SYNC_STEP_BYTES as usize];
     for site in [&replica, &primary] {
-        let log = &site.database(0).log;
+        let log = &site.database(StoredDatabase(0)).log;
         let written = log.written();
         primary.client().ok(&[&b"SET"[..], b"k", &value]);
         until("the sync", || log.durable() >= written + SYNC_STEP_BYTES);

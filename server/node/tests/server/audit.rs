@@ -1,5 +1,6 @@
 //! The background comparison of the copies on both ends of a link.
 
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::audit::AuditStatus;
 
 use crate::support::{Site, converged, pair, primary_with_replica, until, wait_for_replica};
@@ -35,8 +36,8 @@ fn await_equal(source: &Site, mut write: impl FnMut()) {
 
 /// Makes a replica count all records of its primary as held, without applying them.
 fn skip_records(primary: &Site, replica: &Site) {
-    let history = primary.database(0).commit().history.clone();
-    let database = replica.database(0);
+    let history = primary.database(StoredDatabase(0)).commit().history.clone();
+    let database = replica.database(StoredDatabase(0));
     let mut commit = database.commit();
     for (index, row) in history.vv.rows() {
         let origin = history.origins.origin(index).expect("is known");

@@ -2,6 +2,7 @@
 
 use crate::shards::only_shard;
 use crate::support::{Site, converged, primary_with_replica, until};
+use tandem_proto::StoredDatabase;
 
 const KEYS: u64 = 40;
 const VALUE_BYTES: u64 = 10_000;
@@ -92,7 +93,10 @@ fn a_request_is_on_disk_before_its_reply() {
         // A request passes through these states in this order.
         assert!(
             site.directory().join("compact.json").exists()
-                || site.database(0).compaction_report().is_requested
+                || site
+                    .database(StoredDatabase(0))
+                    .compaction_report()
+                    .is_requested
                 || site.number("persistence", "table_bytes") < before
         );
     }

@@ -4,7 +4,7 @@ use crate::gate::Gate;
 use crate::support::{Client, Site, pair, primary_with_replica, until};
 use tandem_config::deployment::IDENTITY_FILE;
 use tandem_proto::conflict::{Conflict, Excerpt, Page, Rule, Write};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 
 fn read(client: &mut Client, options: &str) -> Vec<Conflict> {
     let reply = client.call_line(&format!("TANDEM CONFLICTS {options}"));
@@ -99,22 +99,28 @@ fn a_hot_key_takes_one_entry_on_every_instance() {
 #[test]
 fn a_primary_and_its_replica_exchange_the_conflicts_that_only_one_has_seen() {
     let (primary, replica) = primary_with_replica(&[]);
-    primary.database(0).note_conflicts(vec![conflict("a")]);
-    replica.database(0).note_conflicts(vec![conflict("b")]);
+    primary
+        .database(StoredDatabase(0))
+        .note_conflicts(vec![conflict("a")]);
+    replica
+        .database(StoredDatabase(0))
+        .note_conflicts(vec![conflict("b")]);
     wait_for_entries(&primary, 2);
     wait_for_entries(&replica, 2);
 
     // The link to the first replica becomes idle while the second one starts.
     let second = primary.start_replica(&[]);
     wait_for_entries(&second, 2);
-    second.database(0).note_conflicts(vec![conflict("c")]);
+    second
+        .database(StoredDatabase(0))
+        .note_conflicts(vec![conflict("c")]);
     wait_for_entries(&replica, 3);
 }
 
 #[test]
 fn a_reply_follows_patterns_permissions_swaps_and_settings() {
     let site = Site::start(&[]);
-    site.database(0)
+    site.database(StoredDatabase(0))
         .note_conflicts(vec![conflict("a"), conflict("b")]);
     let mut admin = site.client();
     assert_eq!(read(&mut admin, "MATCH b*"), [conflict("b")]);
@@ -138,12 +144,15 @@ fn a_reply_follows_patterns_permissions_swaps_and_settings() {
 fn a_move_to_another_data_set_is_unfinished_until_the_old_journal_is_gone() {
     let primary = Site::start(&[]);
     primary.client().ok(&["SET", "k", "new"]);
-    primary.database(0).note_conflicts(vec![conflict("new")]);
+    primary
+        .database(StoredDatabase(0))
+        .note_conflicts(vec![conflict("new")]);
     let gate = Gate::default();
     let site = Site::start_on(&[], gate.machine());
     let mut client = site.client();
     client.ok(&["SET", "k", "old"]);
-    site.database(0).note_conflicts(vec![conflict("old")]);
+    site.database(StoredDatabase(0))
+        .note_conflicts(vec![conflict("old")]);
 
     gate.hold_removals("/conflicts");
     client.ask(&["REPLICAOF", "127.0.0.1", &primary.port_text(), "FORCE"]);

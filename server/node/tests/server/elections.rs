@@ -6,6 +6,7 @@ use crate::gate::Gate;
 use crate::quorum::{await_voters, cut_links, list_voters, promote, send_alone};
 use crate::support::{Client, Site, TIMEOUT, converged, free_port, status, until, until_within};
 use std::path::Path;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::quorum::{Charter, ElectionCause, ElectionMode, are_same_seats};
 use tandem_sim::disk::SimDisk;
 
@@ -190,7 +191,7 @@ fn a_commit_that_outlasts_the_election_timeout_deposes_nobody() {
         .client()
         .ok(&["CONFIG", "SET", "election-timeout", "3000"]);
     await_charter(&sites, |it| it.timing.election_timeout_ms == 3_000);
-    let database = sites[0].database(0);
+    let database = sites[0].database(StoredDatabase(0));
     let commit = database.commit();
     let mut replica = sites[1].client();
     let before = status(&mut replica);

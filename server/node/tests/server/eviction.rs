@@ -2,6 +2,7 @@
 
 use super::support::{Client, Site, converged, pair, primary_with_replica, until};
 use std::ops::Range;
+use tandem_proto::StoredDatabase;
 use tandem_proto::value::Value;
 
 const BOUND: u64 = 1 << 20;
@@ -327,14 +328,14 @@ fn a_quota_limits_bytes_but_not_keys() {
         client.ok(&words);
     }
     until("the data is measured by a sample", || {
-        let totals = site.database(0).cells.usage.totals();
+        let totals = site.database(StoredDatabase(0)).cells.usage.totals();
         totals.keys <= 32_768 && totals.bytes > 3_000_000
     });
     client.ok(&["SET", "k", "v"]);
     client.ok(&["SAVE"]);
     site.configure(&["--maxdata", "3000000"]);
     site.restart();
-    assert!(site.database(0).cells.usage.totals().bytes > 3_000_000);
+    assert!(site.database(StoredDatabase(0)).cells.usage.totals().bytes > 3_000_000);
     let mut client = site.client();
     until("it is full", || client.line("SET k v").contains("OOM "));
     for batch in 0..20 {

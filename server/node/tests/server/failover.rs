@@ -3,8 +3,8 @@
 use super::support::{Client, Site, bulk, converged, primary_with_replica, simple, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tandem_proto::Epoch;
 use tandem_proto::value::Value;
+use tandem_proto::{Epoch, StoredDatabase};
 
 fn phase(site: &Site) -> String {
     let mut client = site.client();
@@ -181,7 +181,7 @@ fn an_abort_releases_the_waiting_writes() {
     let mut client = primary.client();
     client.ok(&["SET", "k", "0"]);
     assert_eq!(client.integer(&["WAIT", "1", "10000"]), 1);
-    let database = replica.database(0);
+    let database = replica.database(StoredDatabase(0));
     // The replica applies nothing as long as its stripes are locked.
     let held = database.lock_all(0);
     client.ok(&["SET", "k", "1"]);
@@ -214,7 +214,7 @@ fn a_timeout_gives_up_unless_forced() {
     let mut client = primary.client();
     client.ok(&["SET", "k", "0"]);
     assert_eq!(client.integer(&["WAIT", "1", "10000"]), 1);
-    let database = replica.database(0);
+    let database = replica.database(StoredDatabase(0));
     let held = database.lock_all(0);
     client.ok(&["SET", "k", "1"]);
     client.ok(&["FAILOVER", "TIMEOUT", "50"]);

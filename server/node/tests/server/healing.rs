@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use tandem_support::proxy::Proxy;
 
 use serde_json::json;
+use tandem_proto::StoredDatabase;
 use tandem_proto::value::Value;
 use tandem_store::database::ScrubStage;
 use tandem_store::{Lsn, checked_json};
@@ -88,7 +89,7 @@ fn damage_within_a_large_collection_is_left_to_a_refill() {
     let unpaced = &mut |_, _| ControlFlow::Continue(());
     assert!(
         replica
-            .database(0)
+            .database(StoredDatabase(0))
             .scrub(ScrubStage::Tree, unpaced)
             .is_continue()
     );
@@ -113,7 +114,7 @@ fn the_scrub_finds_what_no_client_reads_and_the_last_copy_stays() {
     until("all damage is found", || {
         let is_mended = |at: usize| std::fs::read(&small[at]).unwrap() != damaged[at];
         !site.status().eligible
-            && site.database(0).serve_from() > Lsn::ZERO
+            && site.database(StoredDatabase(0)).serve_from() > Lsn::ZERO
             && (0..small.len()).all(is_mended)
     });
 

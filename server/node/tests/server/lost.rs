@@ -1,5 +1,6 @@
 //! Masters that have lost a record of their log, or the directory of a database.
 
+use tandem_proto::StoredDatabase;
 use tandem_store::SYSTEM;
 
 use crate::support::{Site, converged, pair, primary_with_replica, until};
@@ -26,11 +27,11 @@ fn identity(site: &Site) -> serde_json::Value {
 }
 
 /// Stops a server once its identity lists a database, and removes that database.
-fn lose(site: &mut Site, number: u32) {
+fn lose(site: &mut Site, number: StoredDatabase) {
     until("the database is listed", || {
         let stored = identity(site);
         let listed = stored["databases"].as_array().expect("a list");
-        listed.contains(&serde_json::Value::from(number))
+        listed.contains(&serde_json::Value::from(number.0))
     });
     site.end();
     std::fs::remove_dir_all(site.directory().join(format!("db{number}"))).expect("a directory");
@@ -84,7 +85,7 @@ fn a_handover_brings_the_records_before_a_hole_and_the_others_once_the_loss_is_a
 
 #[test]
 fn a_master_refuses_reads_until_its_lost_database_is_back_and_keeps_its_other_writes() {
-    for number in [0, SYSTEM] {
+    for number in [StoredDatabase(0), SYSTEM] {
         let (mut one, mut two) = pair(&[]);
         let has_user = |site: &Site| site.client().line("ACL USERS").contains("app");
         one.client().ok(&["ACL", "SETUSER", "app", "on", ">secret"]);
@@ -115,8 +116,8 @@ fn a_database_that_both_masters_have_lost_is_given_up_only_on_request() {
     let (mut one, mut two) = pair(&[]);
     one.client().ok(&["SET", "key", "1"]);
     converged(&one, &two);
-    lose(&mut one, 0);
-    lose(&mut two, 0);
+    lose(&mut one, StoredDatabase(0));
+    lose(&mut two, StoredDatabase(0));
     one.configure(&["--boot-role", "waiting"]);
     one.begin();
     two.begin();
@@ -136,8 +137,8 @@ fn a_database_that_the_source_refuses_stays_lost_when_another_is_refilled() {
     primary
         .client()
         .expect(&[("SELECT 1", "OK"), ("SET key 1", "OK")]);
-    lose(&mut replica, 1);
-    lose(&mut replica, 0);
+    lose(&mut replica, StoredDatabase(1));
+    lose(&mut replica, StoredDatabase(0));
     write_and_damage(&mut primary, 90);
     primary.configure(&["--boot-role", "resume"]);
     primary.begin();

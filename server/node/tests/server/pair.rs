@@ -1,9 +1,9 @@
 //! Pairs of masters that are formed, moved and dissolved at run time.
 
 use super::support::{Site, bulk, converged, pair, primary_with_replica, until, wait_for_link};
-use tandem_proto::ServerId;
 use tandem_proto::status::Role;
 use tandem_proto::value::Value;
+use tandem_proto::{ServerId, StoredDatabase};
 
 fn state(site: &Site) -> Option<String> {
     site.client().info("doublemaster", "repl_state")
@@ -137,7 +137,7 @@ fn a_rename_from_before_the_pair_reaches_the_other_master() {
     for field in 0..100 {
         client.integer(&["HSET", "a", &field.to_string(), &"v".repeat(1_000)]);
     }
-    let head = || one.database(0).commit().head();
+    let head = || one.database(StoredDatabase(0)).commit().head();
     let before = head();
     client.ok(&["RENAME", "a", "b"]);
     assert!(head() - before < 1_000, "the record refers to the source");

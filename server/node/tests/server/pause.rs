@@ -2,6 +2,7 @@
 
 use super::support::{Client, Site, until};
 use std::time::{Duration, Instant};
+use tandem_proto::StoredDatabase;
 use tandem_proto::value::Value;
 use tandem_support::reference::Redis;
 
@@ -106,7 +107,7 @@ fn expired_keys_are_hidden_during_a_pause_and_removed_after_it() {
     client.ok(&["CLIENT", "UNPAUSE"]);
     until("the key is removed", || {
         let removed = client.info("stats", "expired_keys");
-        removed.as_deref() == Some("1") && site.database(0).cells.keys() == 0
+        removed.as_deref() == Some("1") && site.database(StoredDatabase(0)).cells.keys() == 0
     });
     assert!(before.is_some());
 }

@@ -5,9 +5,9 @@ use crate::support::{Client, Site, TIMEOUT, assert_error, converged, until, unti
 use std::sync::Arc;
 use tandem_instance::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_merge::steady::Reading;
-use tandem_proto::Epoch;
 use tandem_proto::status::quorum::Charter;
 use tandem_proto::value::Value;
+use tandem_proto::{Epoch, StoredDatabase};
 
 pub(crate) const PAUSED: &[&str] = &["--election-timeout", "0"];
 
@@ -235,7 +235,7 @@ fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
     ];
     old.client().fails_with(&migrate, "ERR MIGRATE could send");
     write_alone(&old, "SET lost 1");
-    assert!(old.database(0).checkpoint().unwrap());
+    assert!(old.database(StoredDatabase(0)).checkpoint().unwrap());
     old.end();
     promote(&new);
     old.begin();
@@ -270,7 +270,8 @@ fn empty_voters_in_a_full_resync_can_replace_their_primary() {
     let mut restoring = old.client();
     restoring.ask(&[&b"TANDEM"[..], b"RESTORE", b"0", b"0", &backup]);
     until("both voters resync", || {
-        second.database(0).is_resyncing() && third.database(0).is_resyncing()
+        second.database(StoredDatabase(0)).is_resyncing()
+            && third.database(StoredDatabase(0)).is_resyncing()
     });
     second
         .client()
@@ -432,7 +433,7 @@ fn an_instance_outside_the_quorum_receives_only_committed_writes() {
     second.end();
     third.end();
     // Unlike a client's write, this one is made even if the primary has noticed that it is alone.
-    let database = primary.database(0);
+    let database = primary.database(StoredDatabase(0));
     let receipt = database.append_heartbeat(0, false, &[]).unwrap();
     database.flush(receipt.lsn).unwrap();
     shorten_timeout(&primary);

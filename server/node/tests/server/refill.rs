@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use tandem_proto::StoredDatabase;
 use tandem_store::Lsn;
 use tandem_store::database::{Retention, ScrubStage};
 
@@ -27,10 +28,12 @@ fn stopped_pair() -> [(Site, PathBuf); 2] {
     }
     converged(&one, &two);
     [one, two].map(|mut site| {
-        site.database(0).begin_segment();
-        site.database(0).sync().expect("syncs");
+        site.database(StoredDatabase(0)).begin_segment();
+        site.database(StoredDatabase(0)).sync().expect("syncs");
         let table = saved_table(&site);
-        let purged = site.database(0).purge(Lsn::MAX, Retention::default());
+        let purged = site
+            .database(StoredDatabase(0))
+            .purge(Lsn::MAX, Retention::default());
         assert!(purged.expect("purges").0 > 0);
         site.end();
         (site, table)
@@ -80,7 +83,7 @@ fn voters_with_different_bad_blocks_repair_each_other() {
     for site in &sites {
         let unpaced = &mut |_, _| ControlFlow::Continue(());
         assert!(
-            site.database(0)
+            site.database(StoredDatabase(0))
                 .scrub(ScrubStage::Tree, unpaced)
                 .is_continue()
         );
@@ -220,13 +223,15 @@ fn set_all(sites: &[Site], value: &str) {
 fn heal_after_damaged_start(sites: &mut [Site]) {
     set_all(sites, &"older".repeat(40));
     for site in &*sites {
-        site.database(0).begin_segment();
-        site.database(0).sync().expect("syncs");
+        site.database(StoredDatabase(0)).begin_segment();
+        site.database(StoredDatabase(0)).sync().expect("syncs");
     }
     let tables: Vec<PathBuf> = sites.iter().map(saved_table).collect();
     set_all(sites, &value());
     for ((site, table), percent) in sites.iter_mut().zip(&tables).zip([20, 50, 80]) {
-        let purged = site.database(0).purge(Lsn::MAX, Retention::default());
+        let purged = site
+            .database(StoredDatabase(0))
+            .purge(Lsn::MAX, Retention::default());
         assert!(purged.expect("purges").0 > 0);
         site.end();
         flip(table, percent);
@@ -234,7 +239,7 @@ fn heal_after_damaged_start(sites: &mut [Site]) {
     sites.iter_mut().for_each(Site::begin);
     for site in &*sites {
         until("it is intact", || site.status().eligible);
-        assert_eq!(site.database(0).cells.keys(), KEYS as i64);
+        assert_eq!(site.database(StoredDatabase(0)).cells.keys(), KEYS as i64);
     }
 }
 

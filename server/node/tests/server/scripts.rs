@@ -1,6 +1,7 @@
 //! EVAL, SCRIPT, FUNCTION and FCALL: their replies match Redis 8, and their effects are replicated.
 
 use super::support::{Client, Site, bulk, pair, primary_with_replica, until};
+use tandem_proto::StoredDatabase;
 use tandem_proto::value::Value;
 use tandem_support::reference::Redis;
 
@@ -260,7 +261,7 @@ fn a_script_is_one_record_and_may_access_any_key() {
     client.ok(&["DEBUG", "CHECKPOINT"]);
     site.restart();
     let mut client = site.client();
-    let before = site.database(0).commit().head();
+    let before = site.database(StoredDatabase(0)).commit().head();
     let sum = "local sum = 0
         for n = 0, 99 do
             sum = sum + redis.call('get', 'k' .. n)
@@ -269,7 +270,7 @@ fn a_script_is_one_record_and_may_access_any_key() {
         return sum";
     assert_eq!(client.integer(&["EVAL", sum, "0"]), 100);
     assert_eq!(client.integer(&["EVAL", sum, "0"]), 200);
-    assert!(site.database(0).commit().head() > before);
+    assert!(site.database(StoredDatabase(0)).commit().head() > before);
     assert_eq!(client.text(&["GET", "k99"]), "3");
 }
 

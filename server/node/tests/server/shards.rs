@@ -21,7 +21,7 @@ use tandem_proto::shards::{
     ArrivalPhase, Assignment, Map, Partition, Shard, ShardStatus, partition_of, slot_of,
 };
 use tandem_proto::value::Value;
-use tandem_proto::{Address, ShardId};
+use tandem_proto::{Address, ShardId, StoredDatabase};
 
 const PARTITIONS: u32 = 4;
 /// Arguments of an instance of a shard.
@@ -47,7 +47,7 @@ fn key_of(partition: u32) -> String {
 
 /// Waits until partition 0 has no object left on a site.
 fn await_cleanup(site: &Site) {
-    let database = site.database(0);
+    let database = site.database(StoredDatabase(0));
     until("nothing is left of the keys", || {
         let mut objects = 0;
         let count = |_, object: &tandem_merge::Object| {

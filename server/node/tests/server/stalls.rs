@@ -11,6 +11,7 @@ use std::time::Duration;
 use tandem_instance::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_link::tenure::HANG_TIMEOUT_MS;
 use tandem_merge::steady::Reading;
+use tandem_proto::StoredDatabase;
 
 /// Clocks that block an I/O thread when it reads them, for as long as the gate is locked.
 #[derive(Default)]
@@ -216,7 +217,7 @@ fn a_job_that_arrives_during_a_stall_goes_to_a_client_that_is_still_there() {
         drop(gone);
         two.client().expect(&[("RPUSH jobs first", "1")]);
         until("the job has arrived", || {
-            one.database(0).cells.reported_counts().keys > 0
+            one.database(StoredDatabase(0)).cells.reported_counts().keys > 0
         });
     });
     assert_eq!(waiting.next_line(), "[jobs first]");

@@ -10,6 +10,7 @@ use tandem_config::Config;
 use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::Machine;
 use tandem_node::process::start::Running;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::{Value, encode_command};
 use tandem_store::Database;
@@ -255,7 +256,7 @@ impl Site {
     }
 
     /// Returns direct access to one of its databases.
-    pub(crate) fn database(&self, number: u32) -> Arc<Database> {
+    pub(crate) fn database(&self, number: StoredDatabase) -> Arc<Database> {
         let running = self.running.as_ref().expect("it runs");
         let store = &running.server().instance.store;
         let database = store.database(number).expect("opens").expect("exists");

@@ -4,6 +4,7 @@ use super::support::{Client, Site, converged, pair, primary_with_replica, until,
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_config::Config;
 use tandem_node::process::start::Running;
+use tandem_proto::StoredDatabase;
 use tandem_proto::value::Value;
 use tandem_support::stop::Stop;
 
@@ -153,7 +154,15 @@ fn readers_never_see_the_flush_of_the_data_that_was_swapped_out() {
         assert_eq!(rounds, [["OK"; 3]; 30]);
     });
     // Earlier numberings do not accumulate.
-    assert!(primary.database(0).commit().history.ends.len() <= 2);
+    assert!(
+        primary
+            .database(StoredDatabase(0))
+            .commit()
+            .history
+            .ends
+            .len()
+            <= 2
+    );
 }
 
 #[test]

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::Value;
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 
 fn keyspace(site: &Site) -> Option<String> {
     site.client().info("keyspace", "db0")
@@ -357,7 +357,7 @@ fn a_new_master_closes_the_origins_of_the_lost_one_and_a_third_one_is_refused() 
 fn the_status_summarises_old_origins_and_still_counts_their_records() {
     const LIVES: u64 = 100;
     let (one, two) = pair(&["--hz", "50"]);
-    let database = one.database(0);
+    let database = one.database(StoredDatabase(0));
     let mut earlier = Vec::new();
     for incarnation in 1..=LIVES {
         let life = tandem_merge::Origin {
@@ -402,7 +402,7 @@ fn an_origin_from_before_the_server_had_an_id_is_closed() {
 #[test]
 fn a_clock_far_ahead_raises_an_alarm() {
     let (one, two) = pair(&["--max-clock-skew", "1"]);
-    let database = two.database(0);
+    let database = two.database(StoredDatabase(0));
     let ahead = tandem_instance::base::machine::wall_ms() + 60_000;
     let wall = tandem_merge::stamp::stamp_of_ms(ahead);
     let receipt = database
@@ -506,7 +506,9 @@ fn many_writes_to_keys_on_the_disk_start_a_checkpoint_although_the_log_is_short(
     write(&site);
     site.client().ok(&["SAVE"]);
     site.restart();
-    let before = site.database(0).log.written();
+    let before = site.database(StoredDatabase(0)).log.written();
     write(&site);
-    until("a checkpoint", || site.database(0).replay_from() > before);
+    until("a checkpoint", || {
+        site.database(StoredDatabase(0)).replay_from() > before
+    });
 }

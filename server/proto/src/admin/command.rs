@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
-use crate::ids::{Epoch, InstanceId, ServerId, ShardId};
+use crate::ids::{Epoch, InstanceId, ServerId, ShardId, StoredDatabase};
 use crate::secret::Secret;
 use crate::shards::{Announcement, Assignment, Directory, Move};
 use crate::status::Route;
@@ -251,11 +251,17 @@ pub enum BulkCommand {
         piece: Vec<u8>,
     },
     /// `DIGEST [db]`: returns the digest of a database, by default of database 0.
-    Digest { database: u32 },
+    Digest { database: StoredDatabase },
     /// `SLICEDIGESTS db slice...`: returns the digest of each [slice](crate::status::DIGEST_SLICES).
-    SliceDigests { database: u32, slices: Vec<usize> },
+    SliceDigests {
+        database: StoredDatabase,
+        slices: Vec<usize>,
+    },
     /// `KEYDIGESTS db slice`: returns each key of a slice, followed by its digest.
-    KeyDigests { database: u32, slice: usize },
+    KeyDigests {
+        database: StoredDatabase,
+        slice: usize,
+    },
     /// `ARCHIVE ...`: serves `tandem archive`.
     Archive(ArchiveCommand),
 }

@@ -117,10 +117,9 @@ impl AdminCommand {
                 out.arg("STOP").flag("FORCE", *is_forced)
             }
             Self::Bulk(
-                BulkCommand::Backup { database }
-                | BulkCommand::BackupDigest { database }
-                | BulkCommand::Digest { database },
+                BulkCommand::Backup { database } | BulkCommand::BackupDigest { database },
             ) => out.arg(database),
+            Self::Bulk(BulkCommand::Digest { database }) => out.arg(database),
             Self::Bulk(BulkCommand::Restore {
                 database,
                 saved_database,

@@ -8,7 +8,7 @@ use super::command::{
     Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
 use crate::address::{Address, is_host};
-use crate::ids::{Epoch, InstanceId, ServerId, ShardId};
+use crate::ids::{Epoch, InstanceId, ServerId, ShardId, StoredDatabase};
 use crate::number::parse_i64;
 use crate::refusal::Refusal;
 use crate::secret::Secret;
@@ -370,7 +370,7 @@ fn bulk(name: &[u8], args: &[&[u8]], context: Context) -> Result<BulkCommand, Pa
             return Err(ParseError::NoSuchSlice);
         }
         match number(database)? {
-            database if database < context.database_count => Ok((database, slice)),
+            database if database < context.database_count => Ok((StoredDatabase(database), slice)),
             database => Err(ParseError::NoSuchDatabase(database)),
         }
     };
@@ -387,14 +387,14 @@ fn bulk(name: &[u8], args: &[&[u8]], context: Context) -> Result<BulkCommand, Pa
             piece: piece.to_vec(),
         },
         (b"digest", [] | [_]) => BulkCommand::Digest {
-            database: args.first().map_or(Ok(0), |database| number(database))?,
+            database: StoredDatabase(args.first().map_or(Ok(0), |database| number(database))?),
         },
         (b"slicedigests", [database, slices @ ..]) if slices.len() <= DIGEST_SLICES => {
             let slices = slices.iter().map(|slice| Ok(slice_of(database, slice)?.1));
             BulkCommand::SliceDigests {
                 slices: slices.collect::<Result<_, ParseError>>()?,
                 // The database is checked with each slice. Without slices, the reply is empty anyway.
-                database: number(database).unwrap_or(0),
+                database: StoredDatabase(number(database).unwrap_or(0)),
             }
         }
         (b"keydigests", [database, slice]) => {
@@ -421,7 +421,7 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
         let mut numbers = number.splitn(2, |byte| *byte == b'.');
         Some(Move {
             cluster: text(cluster),
-            partition: integer(partition)?,
+            partition: StoredDatabase(integer(partition)?),
             number: integer(numbers.next()?)?,
             cancelled: numbers.next().map_or(Some(0), integer)?,
         })

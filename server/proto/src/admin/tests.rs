@@ -6,7 +6,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
-use crate::ids::{Epoch, ServerId};
+use crate::ids::{Epoch, ServerId, StoredDatabase};
 use crate::status::Route;
 use crate::status::quorum::{Preferences, Stamp, Term, Voters};
 use crate::{Address, Secret};
@@ -63,7 +63,7 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
     let term = Term { epoch: Epoch(7), round: 1 };
     let seen = Stamp { term, version: 3 };
     let size = |cancelled| {
-        let id = crate::shards::Move { cluster: "c".into(), partition: 1, number: 2, cancelled };
+        let id = crate::shards::Move { cluster: "c".into(), partition: StoredDatabase(1), number: 2, cancelled };
         AdminCommand::Shards(ShardsCommand::Size(id))
     };
     vec![
@@ -121,9 +121,9 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("SHARDS SHARE c d x", AdminCommand::Shards(ShardsCommand::Share("c".into(), "d".into(), b"x".to_vec()))),
         ("SHARDS SIZE c 1 2", size(0)),
         ("SHARDS SIZE c 1 2.3", size(3)),
-        ("DIGEST 1", Bulk(BulkCommand::Digest { database: 1 })),
-        ("SLICEDIGESTS 1 0 4095", Bulk(BulkCommand::SliceDigests { database: 1, slices: vec![0, 4095] })),
-        ("KEYDIGESTS 1 5", Bulk(BulkCommand::KeyDigests { database: 1, slice: 5 })),
+        ("DIGEST 1", Bulk(BulkCommand::Digest { database: StoredDatabase(1) })),
+        ("SLICEDIGESTS 1 0 4095", Bulk(BulkCommand::SliceDigests { database: StoredDatabase(1), slices: vec![0, 4095] })),
+        ("KEYDIGESTS 1 5", Bulk(BulkCommand::KeyDigests { database: StoredDatabase(1), slice: 5 })),
     ]
 }
 

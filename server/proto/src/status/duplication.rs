@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::transfer::TransferStatus;
-use crate::ids::ServerId;
+use crate::ids::{ServerId, StoredDatabase};
 
 /// Default distance between the client port and the port that other clusters connect to.
 pub const DUPLICATION_PORT_OFFSET: u16 = 3000;
@@ -159,11 +159,11 @@ pub enum FailMode {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     /// Number of the database in this cluster.
-    pub database: u32,
+    pub database: StoredDatabase,
     /// Name of the other cluster.
     pub remote: String,
     /// Number of the database in the other cluster.
-    pub target: u32,
+    pub target: StoredDatabase,
     /// Direction in which writes travel.
     pub direction: Direction,
     /// Whether the duplication starts although both databases have data.

@@ -12,8 +12,8 @@ use tandem_link::backup::{BackupError, Batch, Position, Progress, SavedUsers, Ta
 use tandem_lock::{Mutex, order};
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Kind, Origin};
-use tandem_proto::ServerId;
 use tandem_proto::status::ArchiveStatus;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::{Database, Lsn, SYSTEM, StoreError};
 
 const KEY: &[u8] = b"archive";
@@ -100,7 +100,7 @@ fn masters_of(instance: &Instance, partitions: &BTreeSet<u32>) -> Option<BTreeSe
     let mut masters = BTreeSet::new();
     for number in partitions {
         masters.extend(groups.iter().copied());
-        masters.extend(instance.members_of(*number));
+        masters.extend(instance.members_of(StoredDatabase(*number)));
     }
     Some(masters)
 }
@@ -170,7 +170,7 @@ impl Archived {
     /// Whether an archive has yet to read records of a database.
     pub fn awaits(&self, instance: &Instance, database: &Database) -> bool {
         let (reports, held) = (self.reports.lock().clone(), Frontier::of(database));
-        let lacks = |one: &Progress| one.position.frontier(database.number).lacks(&held) > 0;
+        let lacks = |one: &Progress| one.position.frontier(database.number.0).lacks(&held) > 0;
         reports
             .iter()
             .any(|one| lacks(one) && horizon(instance, database, one).is_some())

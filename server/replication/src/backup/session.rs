@@ -7,6 +7,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use tandem_instance::Instance;
 use tandem_link::backup::{Digest, Digesting, Export, Mark, Restore, Restored};
+use tandem_proto::StoredDatabase;
 use tandem_proto::shards::NOT_SERVED;
 use tandem_store::{Database, Lsn, Place};
 
@@ -174,7 +175,10 @@ impl Transfer {
             _ => {
                 let stay = Served::of(instance, number)?;
                 ensure!(
-                    instance.catalog.known().may_restore(saved, number),
+                    instance
+                        .catalog
+                        .known()
+                        .may_restore(StoredDatabase(saved), StoredDatabase(number)),
                     "database {number} is not duplicated with a database {saved}; keep the number, or add the \
                      matching duplication first"
                 );

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::Frontier;
 use tandem_link::duplication::{Comparison, Surplus, surplus};
+use tandem_proto::StoredDatabase;
 use tokio::task::block_in_place;
 
 /// Shortest interval between comparisons.
@@ -24,7 +25,7 @@ pub(super) async fn run(gateway: Arc<Gateway>) {
     }
 }
 
-fn compare(gateway: &Gateway) -> BTreeMap<u32, Vec<Comparison>> {
+fn compare(gateway: &Gateway) -> BTreeMap<StoredDatabase, Vec<Comparison>> {
     let instance = &gateway.shared.instance;
     let catalog = instance.catalog.known();
     let mut all = BTreeMap::<_, Vec<_>>::new();

@@ -15,8 +15,8 @@ use tandem_instance::base::tasks::{Tasks, boxed};
 use tandem_instance::base::unauthenticated::{ConnectionLimiter, Permit};
 use tandem_link::Backoff;
 use tandem_link::duplication::{Flow, Key};
-use tandem_proto::Address;
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
+use tandem_proto::{Address, StoredDatabase};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -35,8 +35,8 @@ enum Purpose {
     Control,
     /// A replication session, described from the accepting side.
     Data {
-        database: u32,
-        target: u32,
+        database: StoredDatabase,
+        target: StoredDatabase,
         is_outgoing: bool,
     },
 }

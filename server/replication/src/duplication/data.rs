@@ -99,7 +99,7 @@ pub(super) fn note_failure(gateway: &Gateway, flow: &Flow, error: &anyhow::Error
         if all.failure != reason {
             tracing::info!(
                 remote,
-                database = flow.database,
+                database = flow.database.0,
                 reason,
                 "duplication interrupted"
             );

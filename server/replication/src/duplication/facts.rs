@@ -10,7 +10,7 @@ use tandem_link::duplication::{
     Command, CommandError, Comparison, Facts, Holding, Holdings, Pace, Sharding,
 };
 use tandem_link::shards::Layout;
-use tandem_proto::ShardId;
+use tandem_proto::{ShardId, StoredDatabase};
 use tandem_store::{Database, SYSTEM, StoreError};
 
 /// Age of the last report above which commands treat a cluster as disconnected.
@@ -102,7 +102,7 @@ impl Gateway {
         }
     }
 
-    fn comparisons_of(&self, database: u32) -> Vec<Comparison> {
+    fn comparisons_of(&self, database: StoredDatabase) -> Vec<Comparison> {
         let all = self.comparisons.lock();
         all.get(&database).cloned().unwrap_or_default()
     }
@@ -126,7 +126,9 @@ impl Gateway {
         let group = |id| (id, catalog.groups.get(&id).cloned().unwrap_or_default());
         ShardReport {
             groups: instance.meta().groups().into_iter().map(group).collect(),
-            partitions: (0..instance.store.count()).filter_map(partition).collect(),
+            partitions: StoredDatabase::all(instance.store.count())
+                .filter_map(partition)
+                .collect(),
             ..ShardReport::default()
         }
     }

@@ -17,7 +17,7 @@ use tandem_link::{Frontier, FullMode};
 use tandem_lock::{Mutex, order};
 use tandem_merge::{Dot, Origin};
 use tandem_proto::status::duplication::{DuplicationStatus, Traffic};
-use tandem_proto::{Address, ServerId, ShardId};
+use tandem_proto::{Address, ServerId, ShardId, StoredDatabase};
 use tandem_store::{Database, Lsn, StoreError};
 use tokio::sync::watch;
 
@@ -41,7 +41,7 @@ pub struct Gateway {
     /// By id of the duplication.
     pub(super) sessions: Mutex<BTreeMap<u64, Sessions>, order::Receivers>,
     /// By number of the local database.
-    pub(super) comparisons: Mutex<BTreeMap<u32, Vec<Comparison>>>,
+    pub(super) comparisons: Mutex<BTreeMap<StoredDatabase, Vec<Comparison>>>,
     pub definitions: Mailbox,
 }
 
@@ -53,7 +53,7 @@ pub(super) struct Plan {
     pub(super) remotes: BTreeMap<String, Remote>,
     pub(super) flows: BTreeSet<Flow>,
     /// For each partition that another shard serves, the number of that shard.
-    pub(super) relays: BTreeMap<u32, ShardId>,
+    pub(super) relays: BTreeMap<StoredDatabase, ShardId>,
     /// The other shards, if this is their gateway.
     pub(super) shards: BTreeMap<ShardId, Address>,
     /// The origin of this instance and its run id. If either changes, the sessions have to repeat their handshakes.
@@ -87,7 +87,7 @@ pub(super) struct ShardReport {
     /// By server id of each of its masters.
     pub(super) groups: BTreeMap<ServerId, GroupReport>,
     /// The partitions that it serves, each with the number of its moves.
-    pub(super) partitions: BTreeMap<u32, (u32, Holding)>,
+    pub(super) partitions: BTreeMap<StoredDatabase, (u32, Holding)>,
     /// The duplications of those partitions.
     pub(super) duplications: Vec<DuplicationStatus>,
     /// Its catalog, if that has changes which the gateway lacks.
@@ -224,7 +224,7 @@ impl Gateway {
     }
 
     /// Whether the other cluster has acknowledged a record over a session that this instance runs.
-    pub fn has_delivered(&self, id: u64, database: u32, dot: Dot) -> bool {
+    pub fn has_delivered(&self, id: u64, database: StoredDatabase, dot: Dot) -> bool {
         let session = self.with_sessions(id, |all| all.outgoing.newest());
         session.is_some_and(|it| it.holds(database, dot))
     }

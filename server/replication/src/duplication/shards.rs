@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::socket::Socket;
 use tandem_link::duplication::{Holdings, SharedCatalog};
-use tandem_proto::ShardId;
+use tandem_proto::{ShardId, StoredDatabase};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
@@ -77,7 +77,7 @@ async fn brief(gateway: &Gateway, shard: ShardId) -> Result<Infallible> {
             extract: None,
             remotes: gateway.remote_holdings(u64::MAX),
         };
-        let entry = |number: u32| map.partitions.get(number as usize);
+        let entry = |number: StoredDatabase| map.partitions.get(number.index());
         for holdings in briefing.remotes.values_mut() {
             holdings.retain(|number, _| entry(*number).is_some_and(|it| it.involves(shard)));
         }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use tandem_instance::base::machine::wall_ms;
 use tandem_link::Message;
 use tandem_link::message::CONFLICTS_WANTED;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::Lsn;
 use tokio::sync::{Notify, mpsc};
@@ -47,7 +48,7 @@ pub(crate) async fn serve(shared: &Shared, downstream: &Downstream) -> Infallibl
     downstream.conflicts_wanted.notified().await;
     let send = |frame: Vec<u8>| {
         let is_queued = downstream.outbox.add(Waiting {
-            database: 0,
+            database: StoredDatabase(0),
             lsn: Lsn::ZERO,
             frame: frame.into(),
         });

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use tandem_instance::base::publication::Topic;
 use tandem_link::Message;
 use tandem_link::message::FRAME_BYTES_MAX;
-use tandem_proto::ServerId;
 use tandem_proto::status::LinkKind;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::Lsn;
 
 /// Largest size of a frame besides channel and payload.
@@ -25,7 +25,7 @@ const HEAD_BYTES_MAX: usize = 64;
 pub(crate) fn forward(
     shared: &Shared,
     name: Name,
-    database: u32,
+    database: StoredDatabase,
     topic: Topic,
     channel: &[u8],
     payload: &[u8],

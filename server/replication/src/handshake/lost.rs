@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use tandem_link::message::WelcomeDatabase;
 use tandem_link::{FullMode, Hello, Refusal, RefuseCode, Verdict, Welcome};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 
 /// Requests a full resync of each lost database. The others keep the writes that only this instance has.
-pub(crate) fn request(lost: &BTreeSet<u32>, hello: &mut Hello) {
+pub(crate) fn request(lost: &BTreeSet<StoredDatabase>, hello: &mut Hello) {
     let mode = match hello.kind {
         LinkKind::Replica => FullMode::Replace,
         LinkKind::Peer => FullMode::Merge,
@@ -20,7 +21,10 @@ pub(crate) fn request(lost: &BTreeSet<u32>, hello: &mut Hello) {
 }
 
 /// Returns a reason to ask again if a damaged source has put off the request.
-pub(crate) fn reason_to_redial(lost: &BTreeSet<u32>, welcome: &Welcome) -> Option<Refusal> {
+pub(crate) fn reason_to_redial(
+    lost: &BTreeSet<StoredDatabase>,
+    welcome: &Welcome,
+) -> Option<Refusal> {
     let mut answers = welcome.databases.iter();
     let is_put_off = !lost.is_empty() && answers.all(|it| it.verdict == Verdict::Partial);
     let text = "the source cannot refill a lost database before its own data is repaired";
@@ -28,7 +32,11 @@ pub(crate) fn reason_to_redial(lost: &BTreeSet<u32>, welcome: &Welcome) -> Optio
 }
 
 /// Refuses whatever a receiver would take for a complete copy of a lost database.
-pub(crate) fn withhold(lost: &BTreeSet<u32>, kind: LinkKind, answers: &mut [WelcomeDatabase]) {
+pub(crate) fn withhold(
+    lost: &BTreeSet<StoredDatabase>,
+    kind: LinkKind,
+    answers: &mut [WelcomeDatabase],
+) {
     let Some(first) = lost.first() else {
         return;
     };

@@ -11,7 +11,7 @@ use tandem_link::receiver::{has_objects_to_compare, held_databases};
 use tandem_link::source::answer_databases;
 use tandem_link::{Decision, FullMode, Hello, RefuseCode, Verdict, Version, Welcome};
 use tandem_proto::status::LinkKind;
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_store::StoreError;
 
 /// Builds the receiver's hello in the common protocol version. `only` limits it to one database.
@@ -22,7 +22,7 @@ pub(crate) fn hello(
     kind: LinkKind,
     by_hand: bool,
     requested: Option<FullMode>,
-    only: Option<u32>,
+    only: Option<StoredDatabase>,
 ) -> Hello {
     // The run is read first, see `welcome`.
     let run = shared.endpoint.run();

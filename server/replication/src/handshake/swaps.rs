@@ -4,19 +4,20 @@ use crate::state::shared::Shared;
 use tandem_instance::earlier::links::check_swaps;
 use tandem_link::{Refusal, RefuseCode};
 use tandem_merge::{Dot, Origins, VersionVector};
+use tandem_proto::StoredDatabase;
 use tandem_store::Store;
 
 /// Refuses another master that lacks the last `SWAPDB`, which would renumber the databases of its accepted writes.
 /// `held` is the number, the origins and the vector of each of its databases.
 pub(crate) fn check_peer<'a>(
     store: &Store,
-    mut held: impl Iterator<Item = (u32, &'a Origins, &'a VersionVector)>,
+    mut held: impl Iterator<Item = (StoredDatabase, &'a Origins, &'a VersionVector)>,
 ) -> Result<(), Refusal> {
     let numbering = store.numberings().current();
     if !numbering.has_swapped() {
         return Ok(());
     }
-    let holds_swap = |(number, origins, vv): (u32, &Origins, &VersionVector)| {
+    let holds_swap = |(number, origins, vv): (StoredDatabase, &Origins, &VersionVector)| {
         let commit = store.get(number)?.commit();
         let dot = numbering.record_in(&commit.history)?;
         let origin = origins.get(&commit.history.origins.origin(dot.origin)?)?;

@@ -28,8 +28,8 @@ use tandem_instance::identity::{StoredRole, Target};
 use tandem_link::source::Receiver;
 use tandem_link::{Endpoint, Version};
 use tandem_merge::VersionVector;
-use tandem_proto::InstanceId;
 use tandem_proto::status::{LinkKind, LinkStatus, ReceiverStatus, ReservationStatus};
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::{Database, Lsn};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
@@ -146,7 +146,7 @@ impl Links {
     }
 
     /// Forwards a message that a client has published to all receivers.
-    pub fn publish(&self, database: u32, topic: Topic, channel: &[u8], payload: &[u8]) {
+    pub fn publish(&self, database: StoredDatabase, topic: Topic, channel: &[u8], payload: &[u8]) {
         let mut seen_messages = self.shared.seen_messages.lock();
         let name = seen_messages.next();
         publish::forward(&self.shared, name, database, topic, channel, payload, None);
@@ -281,7 +281,7 @@ impl Links {
     }
 
     /// Returns the LSN in the source's log up to which a database was received.
-    pub fn received_lsn(&self, database: u32) -> Lsn {
+    pub fn received_lsn(&self, database: StoredDatabase) -> Lsn {
         let dials = self.shared.dials.lock();
         let received = dials.iter().filter_map(|dial| {
             let received = dial.received.lock();

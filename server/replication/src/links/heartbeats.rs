@@ -9,7 +9,7 @@ use tandem_instance::identity::Meta;
 use tandem_link::reservations::Removed;
 use tandem_merge::origin::Heir;
 use tandem_merge::{Origin, OriginIndex, Stamp};
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::database::Commit;
 use tandem_store::{Database, StoreError};
 
@@ -37,7 +37,7 @@ impl HeartbeatCounts {
 pub fn write(
     instance: &Instance,
     links: &Links,
-    awaited: &BTreeSet<u32>,
+    awaited: &BTreeSet<StoredDatabase>,
     counts: &HeartbeatCounts,
 ) -> bool {
     if !instance.is_writable() {
@@ -92,7 +92,7 @@ pub fn write(
             }
             Err(error) => tracing::debug!(
                 error = &error as &dyn std::error::Error,
-                database = database.number,
+                database = database.number.0,
                 "heartbeat not written"
             ),
         }
@@ -210,7 +210,7 @@ mod tests {
         );
         let instance = Instance::new(store.unwrap(), Config::default(), machine, root).unwrap();
         instance.join_group(ServerId(1), &[]).unwrap();
-        let database = Arc::clone(instance.store.database(0).unwrap().unwrap());
+        let database = Arc::clone(instance.store.database(StoredDatabase(0)).unwrap().unwrap());
         let write = |origin: Origin| {
             let mut commit = database.commit();
             let index = commit.history.origins.intern(origin);

@@ -9,8 +9,8 @@ use tandem_instance::identity::Peer;
 use tandem_link::reservations::Removed;
 use tandem_link::{Frontier, FullMode};
 use tandem_merge::{Origins, VersionVector};
-use tandem_proto::ServerId;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::StoreError;
 use tokio::time::sleep;
 
@@ -120,7 +120,7 @@ impl Links {
     }
 
     /// Writes a heartbeat to each database. Returns the resulting frontiers.
-    fn write_heartbeats(&self) -> Result<BTreeMap<u32, Frontier>, StoreError> {
+    fn write_heartbeats(&self) -> Result<BTreeMap<StoredDatabase, Frontier>, StoreError> {
         let instance = &self.shared.instance;
         let mut frontiers = BTreeMap::new();
         for database in instance.store.opened() {
@@ -136,7 +136,7 @@ impl Links {
     pub(crate) fn refuses(
         &self,
         server_id: ServerId,
-        held: &[(u32, Origins, VersionVector)],
+        held: &[(StoredDatabase, Origins, VersionVector)],
     ) -> bool {
         let held = held.iter();
         let held = held.map(|(number, origins, vv)| (*number, origins, vv));

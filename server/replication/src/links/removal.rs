@@ -9,7 +9,7 @@ use tandem_instance::identity::Peer;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus};
-use tandem_proto::{Code, Refusal, ServerId};
+use tandem_proto::{Code, Refusal, ServerId, StoredDatabase};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
@@ -107,7 +107,7 @@ async fn collect_writes(instance: &Instance, links: &Links, peer: &Peer) -> Resu
 }
 
 /// The number of a database, with its origins and version vector on another instance.
-type Held = (u32, Origins, VersionVector);
+type Held = (StoredDatabase, Origins, VersionVector);
 
 /// Returns the version vectors in the status of an instance.
 fn held_by(status: &InstanceStatus) -> Vec<Held> {

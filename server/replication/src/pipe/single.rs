@@ -21,6 +21,7 @@ use tandem_link::freshness::Scope;
 use tandem_link::message::{FRAME_BYTES_MAX, Hello, Lead, WelcomeDatabase};
 use tandem_link::source::Receiver;
 use tandem_link::{Decision, FullMode, Message, SourceSession, Verdict, Version, Welcome};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::Lsn;
 use tokio::io::DuplexStream;
@@ -29,7 +30,7 @@ use tokio::task::{JoinSet, block_in_place};
 /// A session whose receiver is a client, which reads and writes the pipe by commands. Dropping it ends the session.
 #[derive(Debug)]
 pub struct Tunnel {
-    pub database: u32,
+    pub database: StoredDatabase,
     pub pipe: DuplexStream,
     pub sent: SentPiece,
     /// Set after the handshake.
@@ -60,7 +61,7 @@ pub fn settings(shared: &Shared) -> Settings {
 }
 
 /// Returns the run of a database's data.
-fn run_of(shared: &Shared, number: Option<u32>) -> u64 {
+fn run_of(shared: &Shared, number: Option<StoredDatabase>) -> u64 {
     let instance = &shared.instance;
     let served = number.and_then(|it| instance.shards.run_of(&instance.store, it, shared.own()));
     served.unwrap_or_else(|| shared.endpoint.run())
@@ -121,7 +122,7 @@ pub async fn send(
 /// resync from one session to the next.
 pub async fn receive(
     shared: &Arc<Shared>,
-    number: u32,
+    number: StoredDatabase,
     (name, mut pipe): (&str, DuplexStream),
     requested: &mut Option<FullMode>,
     attached: impl FnOnce(&Arc<Upstream>),

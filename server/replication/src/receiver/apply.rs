@@ -24,6 +24,7 @@ use tandem_link::{
     FullMode, Host, Message, PreviousKinds, ReceiverSession, Refusal, RefuseCode, Verdict, Welcome,
 };
 use tandem_merge::Stamp;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::{Crew, Database, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;
@@ -55,11 +56,11 @@ pub(crate) struct Applier {
     /// Signals that the source exchanges its journal of conflicts.
     pub(crate) conflicts_offered: Arc<Notify>,
     /// See [`withheld_by`].
-    pub(crate) withheld: BTreeMap<u32, Refusal>,
+    pub(crate) withheld: BTreeMap<StoredDatabase, Refusal>,
 }
 
 /// Returns the databases that the source has, but does not send.
-pub(crate) fn withheld_by(welcome: &Welcome) -> BTreeMap<u32, Refusal> {
+pub(crate) fn withheld_by(welcome: &Welcome) -> BTreeMap<StoredDatabase, Refusal> {
     let mut withheld = BTreeMap::new();
     for answer in &welcome.databases {
         if let Verdict::Refused(refusal) = &answer.verdict
@@ -95,7 +96,7 @@ impl Host for Applier {
             .previous_kinds(&shared.instance, database, record)
     }
 
-    fn applied(&self, database: u32, record: &[u8], previous: &PreviousKinds) {
+    fn applied(&self, database: StoredDatabase, record: &[u8], previous: &PreviousKinds) {
         if self.shared.instance.shards.shows(database) {
             self.shared
                 .clients
@@ -254,7 +255,7 @@ impl Applier {
         let gave_up = |switched: &Switched| switched.mode == FullMode::Overwrite;
         let has_begun_again = progress.switched.iter().any(gave_up);
         let changed = progress.switched.iter().map(|one| one.database);
-        let changed: SmallVec<[u32; 2]> = changed.chain(appended).collect();
+        let changed: SmallVec<[StoredDatabase; 2]> = changed.chain(appended).collect();
         if !progress.switched.is_empty() && !session.is_resyncing() {
             *self.upstream.requested_resync.lock() = None;
         }
@@ -321,7 +322,7 @@ impl Applier {
     }
 
     /// Serves clients that are blocked on received keys.
-    fn serve_waiting(&self, number: u32) -> Result<(), ReceiveError> {
+    fn serve_waiting(&self, number: StoredDatabase) -> Result<(), ReceiveError> {
         if let Some(database) = self.store().get(number) {
             self.shared
                 .clients
@@ -331,7 +332,14 @@ impl Applier {
     }
 
     /// Delivers a published message to local clients and forwards it.
-    fn publish(&self, name: Name, database: u32, topic: Topic, channel: &[u8], payload: &[u8]) {
+    fn publish(
+        &self,
+        name: Name,
+        database: StoredDatabase,
+        topic: Topic,
+        channel: &[u8],
+        payload: &[u8],
+    ) {
         let mut seen_messages = self.shared.seen_messages.lock();
         if !seen_messages.is_new(name) {
             return;
@@ -348,7 +356,7 @@ impl Applier {
         publish::forward(&self.shared, name, database, topic, channel, payload, from);
     }
 
-    fn sync(&self, number: u32) -> Result<(), ReceiveError> {
+    fn sync(&self, number: StoredDatabase) -> Result<(), ReceiveError> {
         if let Some(database) = self.store().get(number) {
             database.log.sync().map_err(StoreError::from)?;
             self.shared.instance.logs.announce_durable();
@@ -381,7 +389,7 @@ impl Applier {
                 counts.full_resyncs.fetch_add(1, Ordering::Relaxed);
             }
             tracing::info!(
-                database = switched.database,
+                database = switched.database.0,
                 mode = ?switched.mode,
                 bytes = switched.bytes,
                 reused_bytes = switched.reused_bytes,

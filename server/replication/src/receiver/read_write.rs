@@ -12,6 +12,7 @@ use tandem_link::freshness::Standing;
 use tandem_link::message::{FRAME_BYTES_MAX, Lane, RECEIVING, STANDING, SYNC_WANTED};
 use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::{Message, Throttle, receiver};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::sync::{Mutex, Semaphore, mpsc};
@@ -25,7 +26,7 @@ pub(crate) struct Transport {
     /// Frames for the applying thread.
     pub(crate) incoming: mpsc::Sender<Received>,
     /// Questions of an audit.
-    pub(crate) asked: mpsc::Sender<(u32, Vec<u8>)>,
+    pub(crate) asked: mpsc::Sender<(StoredDatabase, Vec<u8>)>,
     /// Frames for the source.
     pub(crate) outgoing: mpsc::UnboundedSender<Vec<u8>>,
     /// The other end of `outgoing`.
@@ -65,7 +66,7 @@ async fn read(
     socket: &mut (impl AsyncRead + Unpin),
     queue: mpsc::Sender<Received>,
     outgoing: &mpsc::UnboundedSender<Vec<u8>>,
-    asked: &mpsc::Sender<(u32, Vec<u8>)>,
+    asked: &mpsc::Sender<(StoredDatabase, Vec<u8>)>,
 ) -> Result<(), TransportError> {
     let total = memory::total_bytes(shared.instance.config.read().maxmemory);
     let room_kib = memory::queue_bytes(total) >> 10;

@@ -29,8 +29,8 @@ use tandem_link::freshness::Scope;
 use tandem_link::handshake::{Held, decide};
 use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
-use tandem_proto::Epoch;
 use tandem_proto::status::LinkKind;
+use tandem_proto::{Epoch, StoredDatabase};
 use tandem_store::earlier::EarlierReceiver;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -196,7 +196,7 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
 /// Fetches the records that only a replica has: if it is ahead of its primary, the primary dials
 /// it.
 fn fetch_if_ahead(shared: &Arc<Shared>, hello: &Hello, welcome: &Welcome, host: &str) {
-    let ahead = |number: u32| {
+    let ahead = |number: StoredDatabase| {
         let held = hello.databases.iter().find(|held| held.number == number)?;
         let answer = welcome
             .databases

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use tandem_instance::base::machine::wall_ms;
 use tandem_link::endpoint::Permits;
 use tandem_lock::Mutex;
-use tandem_proto::InstanceId;
 use tandem_proto::status::audit::{AuditStatus, DifferingKey};
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::checked_json;
 use tandem_store::disk::RealDisk;
 use tandem_store::resync::audit::{Cursor, Outcome};
@@ -54,20 +54,20 @@ struct Obstacle {
 /// The audit of one receiver. Databases are compared in the order of their stored numbers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Progress {
-    pub(crate) database: u32,
+    pub(crate) database: StoredDatabase,
     /// Time that the current pass has taken.
     pub(crate) worked_ms: u64,
     /// The rest after the last pass, in Unix time.
     pub(crate) rest_ms: std::ops::Range<u64>,
     /// The databases that are unfinished or have findings.
-    databases: BTreeMap<u32, DatabaseAudit>,
+    databases: BTreeMap<StoredDatabase, DatabaseAudit>,
     equal_at_ms: Option<u64>,
     updated_ms: u64,
 }
 
 impl Progress {
     /// Moves on to a database, and returns the place in it. Forgets those in between, which are no longer served.
-    pub(crate) fn enter(&mut self, number: u32) -> Cursor {
+    pub(crate) fn enter(&mut self, number: StoredDatabase) -> Cursor {
         let gone = self.database..number;
         self.databases.retain(|other, _| !gone.contains(other));
         self.database = number;
@@ -106,7 +106,7 @@ impl Progress {
         if audit.previous.differing == 0 && audit.previous.skipped == 0 {
             self.databases.remove(&self.database);
         }
-        self.database += 1;
+        self.database = self.database.next();
     }
 
     /// Notes a step without a result. A database that keeps failing is left to the next pass, with its place.
@@ -115,7 +115,7 @@ impl Progress {
         obstacle.reason = reason;
         obstacle.failures = obstacle.failures.saturating_add(1);
         if obstacle.failures >= FAILURES_MAX {
-            self.database += 1;
+            self.database = self.database.next();
         }
     }
 
@@ -130,11 +130,11 @@ impl Progress {
         }
         self.rest_ms = now_ms..now_ms + rest_ms;
         self.worked_ms = 0;
-        self.database = 0;
+        self.database = StoredDatabase(0);
     }
 
     /// Forgets the differences in a database whose data is being replaced, so that its comparison begins again.
-    pub(crate) fn note_full_resync(&mut self, number: u32) {
+    pub(crate) fn note_full_resync(&mut self, number: StoredDatabase) {
         let Some(audit) = self.databases.get_mut(&number) else {
             return;
         };
@@ -237,7 +237,7 @@ mod tests {
     const END: u64 = u64::MAX;
 
     /// Notes a step up to a hash that finds this many differences.
-    fn step(progress: &mut Progress, number: u32, reached: u64, differing: u8) {
+    fn step(progress: &mut Progress, number: StoredDatabase, reached: u64, differing: u8) {
         let cursor = serde_json::json!({"reached": reached, "large": []});
         let outcome = Outcome {
             cursor: serde_json::from_value(cursor).unwrap(),
@@ -245,7 +245,7 @@ mod tests {
             ..Outcome::default()
         };
         progress.enter(number);
-        progress.note(number, outcome);
+        progress.note(number.0, outcome);
     }
 
     fn equal_at(ms: u64) -> AuditStatus {
@@ -258,15 +258,15 @@ mod tests {
     #[test]
     fn a_difference_shows_at_once_and_until_a_clean_pass() {
         let mut progress = Progress::default();
-        step(&mut progress, 3, 7, 30);
+        step(&mut progress, StoredDatabase(3), 7, 30);
         let found = progress.status();
         assert_eq!((found.differing_keys, found.keys.len()), (30, NAMED_MAX));
         assert_eq!(found.keys[0].key, "\\x00");
-        step(&mut progress, 3, END, 0);
+        step(&mut progress, StoredDatabase(3), END, 0);
         progress.end_pass(1);
-        step(&mut progress, 3, 7, 0);
+        step(&mut progress, StoredDatabase(3), 7, 0);
         assert_eq!(progress.status(), found);
-        step(&mut progress, 3, END, 0);
+        step(&mut progress, StoredDatabase(3), END, 0);
         progress.end_pass(2);
         assert_eq!(progress.status(), equal_at(2));
     }
@@ -274,21 +274,21 @@ mod tests {
     #[test]
     fn a_failing_database_keeps_its_place_and_holds_up_no_other() {
         let mut progress = Progress::default();
-        step(&mut progress, 0, 7, 0);
+        step(&mut progress, StoredDatabase(0), 7, 0);
         for _ in 0..FAILURES_MAX {
-            assert_eq!(progress.database, 0);
+            assert_eq!(progress.database, StoredDatabase(0));
             progress.note_failure("damaged".to_owned());
         }
-        assert_eq!(progress.database, 1);
-        step(&mut progress, 1, END, 0);
+        assert_eq!(progress.database, StoredDatabase(1));
+        step(&mut progress, StoredDatabase(1), END, 0);
         progress = checked_json::decode(&checked_json::encode(&progress).unwrap()).unwrap();
         progress.end_pass(1);
         assert_eq!(progress.status().equal_at_ms, None);
         assert_eq!(progress.status().obstacle.as_deref(), Some("damaged"));
-        let cursor = serde_json::to_value(progress.enter(0)).unwrap();
+        let cursor = serde_json::to_value(progress.enter(StoredDatabase(0))).unwrap();
         assert_eq!(cursor["reached"], 7);
-        step(&mut progress, 0, END, 0);
-        step(&mut progress, 1, END, 0);
+        step(&mut progress, StoredDatabase(0), END, 0);
+        step(&mut progress, StoredDatabase(1), END, 0);
         progress.end_pass(2);
         assert_eq!(progress.status(), equal_at(2));
     }
@@ -296,13 +296,13 @@ mod tests {
     #[test]
     fn differences_are_forgotten_only_for_a_database_that_is_replaced_or_gone() {
         let mut progress = Progress::default();
-        for number in 0..3 {
+        for number in StoredDatabase::all(3) {
             step(&mut progress, number, END, 1);
         }
-        progress.note_full_resync(1);
+        progress.note_full_resync(StoredDatabase(1));
         progress.end_pass(1);
         assert_eq!(progress.status().differing_keys, 2);
-        step(&mut progress, 1, END, 0);
+        step(&mut progress, StoredDatabase(1), END, 0);
         progress.end_pass(2);
         assert_eq!(progress.status(), equal_at(2));
     }

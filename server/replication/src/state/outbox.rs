@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tandem_link::{Hello, SourceSession, Version};
 use tandem_lock::Mutex;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::Lsn;
 
@@ -13,7 +14,7 @@ const WAITING_BYTES_MAX: usize = 64 << 20;
 /// A message, with the position of the log that has to be sent first.
 #[derive(Debug)]
 pub struct Waiting {
-    pub(crate) database: u32,
+    pub(crate) database: StoredDatabase,
     pub(crate) lsn: Lsn,
     pub(crate) frame: Arc<[u8]>,
 }

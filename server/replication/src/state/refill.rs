@@ -17,6 +17,7 @@ use tandem_instance::identity::Target;
 use tandem_link::paused::PausedResyncs;
 use tandem_link::receiver::request_refills;
 use tandem_link::{Hello, Verdict, Welcome};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 
 /// Pause after the first attempt. It doubles with each further one.
@@ -32,7 +33,7 @@ enum Attempt {
     #[default]
     None,
     /// The hello has asked for these databases.
-    Asked(Vec<u32>),
+    Asked(Vec<StoredDatabase>),
     /// The source has agreed at this time.
     Running(Instant),
 }

@@ -8,6 +8,7 @@ use tandem_link::freshness::{Report, Scope, Sending, Standing};
 use tandem_link::message::STANDING;
 use tandem_link::{Hello, Message, SourceSession};
 use tandem_lock::Mutex;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::Lsn;
 
@@ -17,7 +18,7 @@ const WAITING_MAX: usize = 64;
 /// A report, with the positions of the logs that have to be sent first.
 #[derive(Debug)]
 struct Waiting {
-    ends: Vec<(u32, Lsn)>,
+    ends: Vec<(StoredDatabase, Lsn)>,
     report: Report,
 }
 

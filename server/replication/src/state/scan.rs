@@ -5,6 +5,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, SyncSender, channel, s
 use std::thread::JoinHandle;
 use std::time::Duration;
 use tandem_link::source::{Scan, Scanned};
+use tandem_proto::StoredDatabase;
 use tandem_store::background::lower_priority;
 use tandem_store::resync::{Chunk, Source};
 use tandem_store::{ResyncError, StoreError};
@@ -29,7 +30,7 @@ struct Scanning {
 /// Starts a scan with chunks of about `chunk_bytes`.
 pub(crate) fn begin(
     source: Source,
-    database: u32,
+    database: StoredDatabase,
     chunk_bytes: usize,
 ) -> Result<Box<dyn Scan>, StoreError> {
     let (give, found) = sync_channel(WAITING_CHUNKS);

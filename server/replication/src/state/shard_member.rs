@@ -5,6 +5,7 @@ use tandem_instance::base::machine::now;
 use tandem_link::shards::{Group, Member, Shards};
 use tandem_link::{Endpoint, Now};
 use tandem_merge::Stamp;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::{Lsn, Store, StoreError};
 
@@ -53,7 +54,7 @@ impl Member for Shared {
         self.instance.logs.announce_durable();
     }
 
-    fn request_sync(&self, database: u32, lsn: Lsn) {
+    fn request_sync(&self, database: StoredDatabase, lsn: Lsn) {
         self.request_syncs(&[(database, lsn)]);
     }
 

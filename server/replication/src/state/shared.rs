@@ -37,6 +37,7 @@ use tandem_link::source::Receiver;
 use tandem_link::source::{BatchSizes, SourceSettings};
 use tandem_lock::{Mutex, order};
 use tandem_merge::Origin;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::{InstanceStatus, LinkKind};
 use tandem_store::{Lsn, StoreError};
 use tokio::sync::Notify;
@@ -53,7 +54,7 @@ pub struct Shared {
     /// Those of the receivers that follow this instance as their leader.
     pub(crate) voter_links: VoterLinks,
     /// The shards that fetch a partition, by its number. The log is kept while their sessions last.
-    pub tunnels: Mutex<BTreeMap<u32, LiveSet<Receiver>>>,
+    pub tunnels: Mutex<BTreeMap<StoredDatabase, LiveSet<Receiver>>>,
     pub dials: Mutex<Vec<Arc<Upstream>>, order::Dials>,
     /// The links that are receiving all that they should, also from other clusters.
     pub sources: Mutex<LiveSet<Arc<Upstream>>>,
@@ -233,7 +234,7 @@ impl Shared {
     }
 
     /// Asks the replicas and peers to sync databases as soon as they have them up to these LSNs.
-    pub fn request_syncs(&self, ends: &[(u32, Lsn)]) {
+    pub fn request_syncs(&self, ends: &[(StoredDatabase, Lsn)]) {
         let mut frame = Vec::new();
         let (clock_ms, asked_ms) = (now().wall_ms, SYNC_WANTED);
         Message::Pong { clock_ms, asked_ms }.encode(&mut frame);

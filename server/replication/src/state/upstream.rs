@@ -12,7 +12,7 @@ use tandem_link::{FullMode, Welcome};
 use tandem_lock::{Mutex, order};
 use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
-use tandem_proto::{Epoch, InstanceId, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
 use tandem_store::Lsn;
 use tokio::sync::Notify;
 
@@ -96,7 +96,7 @@ pub struct Upstream {
     /// Uptime in milliseconds since which records may be missing; 0 if none are.
     behind_since_ms: AtomicU64,
     /// LSN in the source's log up to which each database was received.
-    pub(crate) received: Mutex<BTreeMap<u32, Lsn>>,
+    pub(crate) received: Mutex<BTreeMap<StoredDatabase, Lsn>>,
     task: Mutex<Option<tokio::task::AbortHandle>>,
     /// Number of the latest task. Only that task updates the status.
     turn: AtomicU64,

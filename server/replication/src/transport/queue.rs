@@ -5,6 +5,7 @@ use super::wire::WireError;
 use std::collections::VecDeque;
 use tandem_link::Message;
 use tandem_link::receiver::{Ended, LARGE_BATCH_BYTES};
+use tandem_proto::StoredDatabase;
 use tandem_store::Lsn;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::sync::mpsc::{Receiver, UnboundedSender};
@@ -91,7 +92,7 @@ impl Queue {
     /// acknowledges less often. Returns all of them with their LSN, or `None` if none wait.
     ///
     /// Commit points in between are handled afterwards, which only delays them.
-    pub(crate) fn join(&mut self, number: u32, first: &[u8]) -> Option<(Lsn, Vec<u8>)> {
+    pub(crate) fn join(&mut self, number: StoredDatabase, first: &[u8]) -> Option<(Lsn, Vec<u8>)> {
         if !self.passed.is_empty() {
             return None;
         }

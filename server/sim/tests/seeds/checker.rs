@@ -12,16 +12,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_merge::record::peek;
 use tandem_merge::{Kind, NEVER, Objects, Origin, Stamp};
-use tandem_proto::InstanceId;
 use tandem_proto::status::LinkState;
 use tandem_proto::status::quorum::{ELECTORS_MIN, ElectionMode};
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_sim::disk::Crash;
 use tandem_store::Database;
 use tandem_store::log::{Class, LogReader};
 
 impl World {
     /// Returns the digest of an instance after everything that expires has expired.
-    pub(crate) fn digest(&self, at: usize) -> Result<Vec<(u32, u128)>, Failure> {
+    pub(crate) fn digest(&self, at: usize) -> Result<Vec<(StoredDatabase, u128)>, Failure> {
         let mut digests = Vec::new();
         for database in self.instances[at].databases() {
             let (digest, keys) = database.digest(NEVER - 1)?;
@@ -123,14 +123,15 @@ impl World {
     }
 
     fn check_equal(&self) -> Result<(), Failure> {
-        for number in (0..self.settings.databases).filter(|it| self.instances[0].shards.shows(*it))
+        for number in StoredDatabase::all(self.settings.databases)
+            .filter(|it| self.instances[0].shards.shows(*it))
         {
             self.check_database(number)?;
         }
         Ok(())
     }
 
-    fn check_database(&self, number: u32) -> Result<(), Failure> {
+    fn check_database(&self, number: StoredDatabase) -> Result<(), Failure> {
         let stores = self.instances.iter().filter_map(|one| one.store.as_ref());
         // A database that was never used is created here, empty.
         let databases: Vec<&Arc<Database>> = stores

@@ -15,8 +15,8 @@ use tandem_link::routing::Phase;
 use tandem_link::shards::arrive;
 use tandem_merge::Origin;
 use tandem_plan::sharding::{self, SeenShard, SeenShards, Sharding};
-use tandem_proto::ShardId;
 use tandem_proto::shards::{Assignment, Map, Move};
+use tandem_proto::{ShardId, StoredDatabase};
 use tandem_sim::random::Random;
 use tandem_store::{Place, SYSTEM};
 
@@ -46,7 +46,7 @@ pub(crate) struct Cluster {
     /// The shard that is likely to fail over, and until when.
     shaken: (usize, u64),
     /// For each partition, the highest number of moves after which it was served, and by which shard.
-    served: BTreeMap<u32, (u32, ShardId)>,
+    served: BTreeMap<StoredDatabase, (u32, ShardId)>,
 }
 
 impl Cluster {

@@ -9,6 +9,7 @@ use crate::tracker::Tracker;
 use crate::world::World;
 use std::sync::Arc;
 use tandem_plan::RequestKind;
+use tandem_proto::StoredDatabase;
 use tandem_sim::disk::Crash;
 use tandem_store::Database;
 
@@ -231,7 +232,7 @@ impl World {
         instance.is_damaged = true;
         instance.has_hidden_damage = instance.store.is_some();
         if instance.has_hidden_damage {
-            self.ledger.expose((at, number as u32));
+            self.ledger.expose((at, StoredDatabase(number as u32)));
         }
         self.report.damages += 1;
         self.say(|| format!("damage at {at}: {} byte {offset}", path.display()));

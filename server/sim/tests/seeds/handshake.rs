@@ -11,6 +11,7 @@ use tandem_link::shards::leave;
 use tandem_link::source::{FeedError, answer_databases, check_not_cloned, check_server_ids};
 use tandem_link::{Hello, Local, Refusal, Welcome};
 use tandem_merge::Refused;
+use tandem_proto::StoredDatabase;
 use tandem_store::StoreError;
 use tandem_store::log::ReadError;
 
@@ -87,7 +88,7 @@ pub(crate) fn running(instance: &Instance) -> Result<Running<'_>, LinkEnd> {
 pub(crate) fn answer(
     source: &Instance,
     hello: &Hello,
-    partition: Option<u32>,
+    partition: Option<StoredDatabase>,
     sabotage: Sabotage,
 ) -> Result<Result<Welcome, Refusal>, LinkEnd> {
     let store = running(source)?.store;

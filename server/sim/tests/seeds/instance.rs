@@ -20,7 +20,7 @@ use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::steady::{Reading, SteadyClock};
 use tandem_merge::{Origin, Row, Stamp};
 use tandem_proto::status::quorum::QuorumStatus;
-use tandem_proto::{InstanceId, ShardId};
+use tandem_proto::{InstanceId, ShardId, StoredDatabase};
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_sim::random::Random;
 use tandem_store::database::{OpenReport, Repair};
@@ -32,7 +32,7 @@ use tandem_store::{Database, Options, Store, StoreError};
 const PULL_TRIES: u32 = 5;
 
 /// The records held, by database and origin.
-pub(crate) type Held = BTreeMap<(u32, Origin), Row>;
+pub(crate) type Held = BTreeMap<(StoredDatabase, Origin), Row>;
 
 /// Whether `a` has a record that `b` lacks.
 pub(crate) fn holds_more(a: &Held, b: &Held) -> bool {
@@ -153,7 +153,7 @@ pub(crate) struct Instance {
     /// When it starts again, if it is down.
     pub(crate) starts_ms: u64,
     /// The highest positions that receivers ever reported. Only `Sabotage::ViewOutlivesRun` uses them.
-    pub(crate) believed: BTreeMap<(InstanceId, u32), Frontier>,
+    pub(crate) believed: BTreeMap<(InstanceId, StoredDatabase), Frontier>,
 }
 
 const ROOT: &str = "data";

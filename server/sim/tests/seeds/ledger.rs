@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Origin;
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::Lsn;
 
 /// An element that was added.
@@ -19,15 +19,15 @@ pub(crate) struct Write {
 #[derive(Debug, Default)]
 pub(crate) struct Ledger {
     /// Unacknowledged writes, by instance and database.
-    waiting: BTreeMap<(usize, u32), Vec<Write>>,
+    waiting: BTreeMap<(usize, StoredDatabase), Vec<Write>>,
     /// Writes that are in the log but not durable, by instance and database.
-    whole: BTreeMap<(usize, u32), Vec<Write>>,
+    whole: BTreeMap<(usize, StoredDatabase), Vec<Write>>,
     /// The acknowledged elements, which must be present.
     due: BTreeMap<Origin, BTreeSet<u64>>,
     /// All elements that were ever written.
     tried: BTreeMap<Origin, BTreeSet<u64>>,
     /// Writes after damage that the process has not noticed, by instance and database.
-    exposed: BTreeMap<(usize, u32), Vec<Write>>,
+    exposed: BTreeMap<(usize, StoredDatabase), Vec<Write>>,
     /// Elements whose only copy may have been destroyed by damage.
     destroyed: BTreeSet<u64>,
     /// Groups whose writes the administrator has abandoned.
@@ -47,7 +47,13 @@ impl Ledger {
         self.next
     }
 
-    pub(crate) fn tried(&mut self, at: (usize, u32), life: Origin, number: u64, lsn: Lsn) {
+    pub(crate) fn tried(
+        &mut self,
+        at: (usize, StoredDatabase),
+        life: Origin,
+        number: u64,
+        lsn: Lsn,
+    ) {
         self.tried.entry(life).or_default().insert(number);
         let write = Write { lsn, life, number };
         self.waiting.entry(at).or_default().push(write);
@@ -57,13 +63,17 @@ impl Ledger {
     }
 
     /// Notes that the log of a database was damaged while its instance keeps writing to it.
-    pub(crate) fn expose(&mut self, at: (usize, u32)) {
+    pub(crate) fn expose(&mut self, at: (usize, StoredDatabase)) {
         self.exposed.entry(at).or_default();
     }
 
     /// Excuses the writes after damage that did not survive the restart of their instance. One flipped bit can make the
     /// rest of a block or segment unreadable.
-    pub(crate) fn restarted(&mut self, at: usize, has: impl Fn(u32, Origin, u64) -> bool) {
+    pub(crate) fn restarted(
+        &mut self,
+        at: usize,
+        has: impl Fn(StoredDatabase, Origin, u64) -> bool,
+    ) {
         for ((_, database), writes) in self.exposed.extract_if(.., |key, _| key.0 == at) {
             let gone = |write: &&Write| !has(database, write.life, write.number);
             let numbers = writes.iter().filter(gone).map(|write| write.number);
@@ -72,7 +82,7 @@ impl Ledger {
     }
 
     /// Acknowledges writes according to the LSNs that the log of a database reports.
-    pub(crate) fn moved(&mut self, at: (usize, u32), written: Lsn, durable: Lsn) {
+    pub(crate) fn moved(&mut self, at: (usize, StoredDatabase), written: Lsn, durable: Lsn) {
         let waiting = self.waiting.entry(at).or_default();
         let whole = self.whole.entry(at).or_default();
         whole.extend(waiting.extract_if(.., |write| write.lsn <= written));

@@ -20,8 +20,8 @@ use tandem_link::{
     FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Version,
     Welcome,
 };
-use tandem_proto::InstanceId;
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_sim::random::Random;
 use tandem_sim::scan::scan_inline;
 use tandem_store::SYSTEM;
@@ -69,7 +69,7 @@ pub(crate) struct Link {
     pub(crate) receiver: usize,
     pub(crate) source: usize,
     /// Set if it leads to another shard, and carries this partition.
-    partition: Option<u32>,
+    partition: Option<StoredDatabase>,
     /// The state that the receiver shows.
     pub(crate) state: LinkState,
     hello: Arc<Hello>,
@@ -137,7 +137,7 @@ impl Link {
         kind: LinkKind,
         receiver: usize,
         source: usize,
-        partition: Option<u32>,
+        partition: Option<StoredDatabase>,
         instance: &Instance,
         context: &mut LinkContext<'_>,
     ) -> Option<Self> {

@@ -9,6 +9,7 @@ use tandem_link::reservations::PRESENCE_MS;
 use tandem_link::shards::{Group, Member, Shards, discard, leave, map};
 use tandem_link::{Endpoint, Now};
 use tandem_merge::Stamp;
+use tandem_proto::StoredDatabase;
 use tandem_proto::shards::{Assignment, ShardStatus};
 use tandem_proto::status::LinkKind;
 use tandem_store::{Lsn, Store, StoreError};
@@ -74,7 +75,7 @@ impl Member for ShardMember<'_> {
     fn announce(&self) {}
 
     /// The receivers sync at random times.
-    fn request_sync(&self, _: u32, _: Lsn) {}
+    fn request_sync(&self, _: StoredDatabase, _: Lsn) {}
 
     fn refresh(&self) -> Result<(), StoreError> {
         self.instance().refresh()

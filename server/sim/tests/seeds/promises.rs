@@ -13,6 +13,7 @@ use crate::workload;
 use crate::world::World;
 use std::collections::BTreeMap;
 use tandem_merge::{Kind, NEVER, Objects, Stamp};
+use tandem_proto::StoredDatabase;
 
 /// Time that the operator gets to end an overlap, once it reaches both masters.
 const OVERLAP_MS_MAX: u64 = 1_500;
@@ -114,7 +115,7 @@ impl World {
         // A record is missing only if a fault has destroyed it, which the ledger judges.
         let held = self.instances[0].held();
         let is_held = |run: &&Run| {
-            held.get(&(0, run.dot.0))
+            held.get(&(StoredDatabase(0), run.dot.0))
                 .is_some_and(|row| row.covers(run.dot.1))
         };
         let mut by_key: BTreeMap<u64, Vec<&Run>> = BTreeMap::new();
@@ -187,7 +188,10 @@ impl World {
 
     /// Returns the value of a key at a moment.
     fn value(&self, key: u64, moment: Stamp) -> Result<Option<i64>, Failure> {
-        let Some(database) = self.instances[0].databases().find(|one| one.number == 0) else {
+        let Some(database) = self.instances[0]
+            .databases()
+            .find(|one| one.number == StoredDatabase(0))
+        else {
             return Ok(None);
         };
         let key = name(key).into_bytes();

@@ -13,7 +13,7 @@ use tandem_link::role::Role;
 use tandem_link::{Frontier, FullMode};
 use tandem_proto::status::quorum::{Authority, Voters};
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_proto::{Epoch, ServerId, ShardId};
+use tandem_proto::{Epoch, ServerId, ShardId, StoredDatabase};
 use tandem_sim::disk::Crash;
 use tandem_store::Place;
 
@@ -335,7 +335,7 @@ fn the_failed_log_of_a_partition_that_has_left_is_reported() {
     let instance = &world.instances[A];
     instance
         .store()
-        .set_place(0, Place::Absent { owner: ShardId(1) });
+        .set_place(StoredDatabase(0), Place::Absent { owner: ShardId(1) });
     instance.disk.fail_syncs(1);
     assert!(database.sync().is_err());
     assert_eq!(instance.databases().count(), 0, "the partition has left");

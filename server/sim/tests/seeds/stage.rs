@@ -8,8 +8,8 @@ use crate::settings::Settings;
 use crate::workload;
 use crate::world::World;
 use std::sync::Arc;
-use tandem_proto::Epoch;
 use tandem_proto::status::LinkState;
+use tandem_proto::{Epoch, StoredDatabase};
 use tandem_sim::random::Random;
 use tandem_store::Database;
 
@@ -109,7 +109,7 @@ impl World {
 
     /// Returns database 0 of an instance, and opens it if necessary.
     pub(crate) fn database(&self, at: usize) -> Arc<Database> {
-        let opened = self.instances[at].store().database(0);
+        let opened = self.instances[at].store().database(StoredDatabase(0));
         Arc::clone(opened.expect("the disk works").expect("it exists"))
     }
 

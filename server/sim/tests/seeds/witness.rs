@@ -5,12 +5,13 @@ use crate::ledger::Write;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tandem_link::quorum::Barrier;
 use tandem_merge::Origin;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::quorum::Term;
 use tandem_store::SYSTEM;
 
 /// The highest sequence by database and origin.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Records(BTreeMap<(u32, Origin), u64>);
+pub(crate) struct Records(BTreeMap<(StoredDatabase, Origin), u64>);
 
 impl Records {
     pub(crate) fn of(held: &Held) -> Self {
@@ -24,7 +25,7 @@ impl Records {
     }
 
     /// Keeps the records of some databases.
-    pub(crate) fn of_databases(mut self, is_kept: impl Fn(u32) -> bool) -> Self {
+    pub(crate) fn of_databases(mut self, is_kept: impl Fn(StoredDatabase) -> bool) -> Self {
         self.0.retain(|(database, _), _| is_kept(*database));
         self
     }

@@ -9,7 +9,7 @@ use tandem_execute::{Env, execute, fast};
 use tandem_merge::draft::Removal;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
-use tandem_proto::{Protocol, Reply, command};
+use tandem_proto::{Protocol, Reply, StoredDatabase, command};
 use tandem_sim::random::Random;
 use tandem_store::{Database, Receipt, StoreError};
 
@@ -89,10 +89,10 @@ pub(crate) fn request(
     let database = instance
         .store
         .as_ref()
-        .and_then(|store| store.database(0).ok()?);
+        .and_then(|store| store.database(StoredDatabase(0)).ok()?);
     let Some((database, life)) = database
         .zip(instance.own())
-        .filter(|_| instance.shards.shows(0))
+        .filter(|_| instance.shards.shows(StoredDatabase(0)))
     else {
         return Ok(None);
     };
@@ -148,7 +148,7 @@ pub(crate) fn act(
     let (Some(store), Some(life)) = (&instance.store, instance.own()) else {
         return Ok(false);
     };
-    let number = random.below(store.count() as usize) as u32;
+    let number = StoredDatabase(random.below(store.count() as usize) as u32);
     if !instance.shards.shows(number) {
         return Ok(false);
     }

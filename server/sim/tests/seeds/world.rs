@@ -23,7 +23,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Range;
 use tandem_link::quorum::Gate;
-use tandem_proto::InstanceId;
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_sim::random::Random;
 
 /// Time for which an instance gets writes, and then only reads.
@@ -59,7 +59,7 @@ pub(crate) struct World {
     /// Time of the next attempt, by receiver, source and whether the link is a handover.
     pub(crate) backoff: BTreeMap<(usize, usize, bool), u64>,
     /// For each instance, the records and digests that it must have after its next start.
-    pub(crate) expected: BTreeMap<usize, (Held, Vec<(u32, u128)>)>,
+    pub(crate) expected: BTreeMap<usize, (Held, Vec<(StoredDatabase, u128)>)>,
     pub(crate) ledger: Ledger,
     pub(crate) witness: Witness,
     /// By group.

@@ -16,6 +16,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tandem_merge::overruled::{Found, Search};
 use tandem_merge::{Context, Effect, EffectReader, Object};
+use tandem_proto::StoredDatabase;
 
 /// Longest wait for stripes. A script may hold one for long, and readers of the others must not wait for it.
 const LOCK_TIMEOUT: Duration = Duration::from_millis(2);
@@ -202,7 +203,7 @@ impl Cells {
     pub(crate) fn apply_steps<'s>(
         &self,
         guards: &mut Guards<'_>,
-        database: u32,
+        database: StoredDatabase,
         steps: impl Iterator<Item = Step<'s>>,
         (crew, threads): (&Crew, usize),
     ) -> Vec<Finding> {
@@ -232,7 +233,7 @@ impl Cells {
         findings
     }
 
-    fn run_lane(&self, database: u32, lane: &mut Lane<'_, '_>) {
+    fn run_lane(&self, database: StoredDatabase, lane: &mut Lane<'_, '_>) {
         for step in &lane.steps {
             let stripe = lane.stripes[stripe_of(step.part.hash)].as_deref_mut();
             let stripe = stripe.expect("the stripes of all steps are locked");

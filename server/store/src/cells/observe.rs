@@ -9,10 +9,11 @@ use crate::tree::ReadScope;
 use std::collections::BTreeMap;
 use tandem_merge::effect::is_flush;
 use tandem_merge::{Dot, EffectReader};
+use tandem_proto::StoredDatabase;
 
 /// A record whose changes are to be reported.
 pub(super) struct Observation<'a> {
-    database: u32,
+    database: StoredDatabase,
     dot: Dot,
     observer: &'a dyn Observer,
     is_flush: bool,
@@ -22,7 +23,7 @@ pub(super) struct Observation<'a> {
 impl Cells {
     /// Returns the stored number of the database and its observer, if that is on.
     #[inline]
-    pub(super) fn observer(&self) -> Option<(u32, &dyn Observer)> {
+    pub(super) fn observer(&self) -> Option<(StoredDatabase, &dyn Observer)> {
         let (database, observer) = self.observer.get()?;
         observer.is_on().then_some((*database, &**observer))
     }
@@ -31,7 +32,7 @@ impl Cells {
     #[cold]
     pub(super) fn observe<'a, 's>(
         &self,
-        database: u32,
+        database: StoredDatabase,
         observer: &'a dyn Observer,
         effects: &'a [u8],
         dot: Dot,

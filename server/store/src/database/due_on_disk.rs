@@ -122,7 +122,7 @@ impl Database {
         if let Some(error) = failure {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                database = self.number,
+                database = self.number.0,
                 "failed to read a key for expiry, retrying later"
             );
         }

@@ -10,6 +10,7 @@ use crate::tree::ReadScope;
 use tandem_merge::{
     Dot, Draft, Effect, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp, Watermarks,
 };
+use tandem_proto::StoredDatabase;
 
 /// One key locked for one command. Its object is only accessible within [`read`](Self::read).
 #[derive(Debug)]
@@ -83,7 +84,7 @@ impl<'d> LockedKey<'d, '_> {
 
     /// Returns the number of the database.
     #[inline]
-    pub fn number(&self) -> u32 {
+    pub fn number(&self) -> StoredDatabase {
         self.database.number
     }
 

@@ -39,7 +39,7 @@ impl Database {
         self.has_news.store(true, Ordering::Release);
         free(replay.cells);
         tracing::info!(
-            database = self.number,
+            database = self.number.0,
             "applied the writes that needed a damaged data file"
         );
         Ok(true)

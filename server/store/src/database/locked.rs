@@ -14,6 +14,7 @@ use std::sync::LazyLock;
 use tandem_merge::effect::has_copies;
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_merge::{EffectWriter, OriginIndex, Origins, Stamp};
+use tandem_proto::StoredDatabase;
 
 static EMPTY_ORIGINS: LazyLock<Origins> = LazyLock::new(Origins::default);
 
@@ -65,7 +66,7 @@ impl Database {
 
 impl Locked<'_> {
     /// Returns the number of the database.
-    pub fn number(&self) -> u32 {
+    pub fn number(&self) -> StoredDatabase {
         self.database.number
     }
 

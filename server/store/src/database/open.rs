@@ -31,6 +31,7 @@ use tandem_merge::overruled::Found;
 use tandem_merge::{
     Clock, Context, History, OriginIndex, Origins, RecordHeader, Stamp, VersionVector,
 };
+use tandem_proto::StoredDatabase;
 
 /// Summary of a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -64,7 +65,7 @@ pub(super) struct Replay {
     /// Entries that wait until there are enough to read their keys in parallel.
     delayed: Vec<(Class, Vec<u8>)>,
     /// The stored number of the database, and the journal for its conflicts, which may not have been saved.
-    journal: Option<(u32, Arc<ConflictJournal>)>,
+    journal: Option<(StoredDatabase, Arc<ConflictJournal>)>,
 }
 
 /// Number of entries that are delayed, so that their keys can be read in parallel.
@@ -163,7 +164,11 @@ impl Replay {
             self.unknown = UnknownKeys::default();
         }
         let record = RecordInfo::new(&header, (!is_complete_flush).then_some(&vector));
-        let mut found = Found::new(self.journal.as_ref().map_or(0, |(number, _)| *number));
+        let mut found = Found::new(
+            self.journal
+                .as_ref()
+                .map_or(StoredDatabase(0), |(number, _)| *number),
+        );
         let search = (!has_seen_all).then_some(ConflictSearch {
             found: &mut found,
             replayed: Some(&self.history.vv),
@@ -329,7 +334,7 @@ fn remove_damaged_segments(disk: &dyn Disk, directory: &Path) {
 impl Database {
     /// Opens or creates database `number` in `directory`.
     pub fn open(
-        number: u32,
+        number: StoredDatabase,
         directory: &Path,
         disk: &Arc<dyn Disk>,
         engine: &Engine,
@@ -361,7 +366,7 @@ impl Database {
     }
 
     fn recover(
-        (number, directory): (u32, &Path),
+        (number, directory): (StoredDatabase, &Path),
         disk: &Arc<dyn Disk>,
         engine: &Engine,
         options: Options,

@@ -71,7 +71,7 @@ impl Database {
         let bytes = self.remnant_bytes();
         if is_old || self.needs_space_of_resync() {
             tracing::info!(
-                database = self.number,
+                database = self.number.0,
                 bytes,
                 is_old,
                 "removing the files of an interrupted full resync"

@@ -84,7 +84,7 @@ impl Database {
             locked.commit(&effects)?;
         } else {
             tracing::warn!(
-                database = self.number,
+                database = self.number.0,
                 "a renewed key is too large to be written again; another master has replaced it as expired"
             );
         }

@@ -61,7 +61,7 @@ impl Database {
         let manifest = Manifest::load(&*self.disk, &self.directory);
         if matches!(manifest, Ok(Ok(None) | Err(_))) {
             tracing::error!(
-                database = self.number,
+                database = self.number.0,
                 "the manifest is damaged, writing it again"
             );
             self.needs_checkpoint.store(true, Ordering::Release);
@@ -75,7 +75,7 @@ impl Database {
             Err(error) => {
                 // Damage is logged where it is found.
                 let error = &error as &dyn std::error::Error;
-                tracing::debug!(error, database = self.number, "scrub failed");
+                tracing::debug!(error, database = self.number.0, "scrub failed");
             }
         }
         // The error was transient, so the tree is not replaced. Only a restart applies the record that it lacks.
@@ -111,7 +111,7 @@ impl Database {
                     let error = &error as &dyn std::error::Error;
                     tracing::error!(
                         error,
-                        database = self.number,
+                        database = self.number.0,
                         "the log is damaged, and no longer used up to there"
                     );
                     self.give_up_log_at(lsn);

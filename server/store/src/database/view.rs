@@ -9,6 +9,7 @@ use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 use tandem_merge::draft::DueField;
 use tandem_merge::{Dot, Draft, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
+use tandem_proto::StoredDatabase;
 
 /// The objects of locked keys. An unreadable object or leaf appears to be absent, and fails [`Locked::read`].
 #[derive(Debug)]
@@ -128,7 +129,7 @@ impl Objects for LockedView<'_, '_> {
 
 impl LockedView<'_, '_> {
     /// Returns the number of the database.
-    pub fn number(&self) -> u32 {
+    pub fn number(&self) -> StoredDatabase {
         self.locked.number()
     }
 

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Kind, NEVER};
+use tandem_proto::StoredDatabase;
 use tempfile::TempDir;
 
 use super::{RepairError, RepairStep};
@@ -97,7 +98,8 @@ fn recovered(site: &Site) -> (TempDir, Arc<Database>) {
         ..site.database.options.clone()
     };
     let engine = Engine::new(4 << 20, 64);
-    let (database, _) = Database::open(0, directory.path(), &disk, &engine, options).unwrap();
+    let (database, _) =
+        Database::open(StoredDatabase(0), directory.path(), &disk, &engine, options).unwrap();
     (directory, database)
 }
 

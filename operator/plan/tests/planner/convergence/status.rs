@@ -1,8 +1,8 @@
 //! The answer of a simulated instance to a probe.
 
 use tandem_api::InstanceName;
-use tandem_proto::ServerId;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus, LinkStatus, VvRow};
+use tandem_proto::{ServerId, StoredDatabase};
 
 use super::world::{World, address};
 
@@ -57,7 +57,7 @@ impl World {
             uptime_ms: 0,
             pid: 0,
             databases: vec![DatabaseStatus {
-                database: 0,
+                database: StoredDatabase(0),
                 selected_as: None,
                 version_vector: rows,
                 segment: 0,

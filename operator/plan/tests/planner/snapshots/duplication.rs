@@ -14,7 +14,7 @@ use tandem_proto::status::duplication::{
     ClusterStatus, DefinitionKind, DuplicationStatus, Phase, RemoteStatus, Terms,
 };
 use tandem_proto::status::quorum::ElectionMode;
-use tandem_proto::{Refusal, ServerId};
+use tandem_proto::{Refusal, ServerId, StoredDatabase};
 
 use super::fixture::answering;
 
@@ -330,7 +330,8 @@ fn a_new_object_does_not_undo_a_change_to_any() {
 fn an_outdated_object_does_not_choose_the_writer_of_a_new_database() {
     let mut world = World::streaming();
     let mut added = world.database().clone();
-    (added.id, added.terms.database, added.terms.target) = (8, 1, 1);
+    (added.id, added.terms.database, added.terms.target) =
+        (8, StoredDatabase(1), StoredDatabase(1));
     world.object().spec.writer = "bj".into();
     world.database().writer.cluster = Some("bj".into());
     assert_eq!(world.after(1), NOTHING);
@@ -442,7 +443,8 @@ fn every_partition_is_duplicated_once_its_shard_has_reported() {
     );
 
     let mut second = world.database().clone();
-    (second.terms.database, second.terms.target, second.phase) = (1, 1, Phase::Copy);
+    (second.terms.database, second.terms.target, second.phase) =
+        (StoredDatabase(1), StoredDatabase(1), Phase::Copy);
     world.cluster().duplications.push(second);
     assert_eq!(world.after(1), NOTHING);
     assert_eq!(

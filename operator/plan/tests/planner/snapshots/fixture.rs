@@ -33,7 +33,7 @@ use tandem_proto::status::{
     ReservationStatus, Role, Route, RwStatus, VvRow,
 };
 use tandem_proto::status::{ReceiverStatus, VolumeStatus};
-use tandem_proto::{Epoch, InstanceId, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
 
 const NOW_MS: u64 = 1_000_000_000;
 const RUNNING_MS: u64 = 60_000;
@@ -495,7 +495,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         uptime_ms: fixture.running,
         pid: 1,
         databases: vec![DatabaseStatus {
-            database: 0,
+            database: StoredDatabase(0),
             selected_as: None,
             version_vector,
             segment: 0,

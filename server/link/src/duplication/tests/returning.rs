@@ -3,6 +3,7 @@
 use super::world::World;
 use super::{appoint, open_clusters, outcome, remove};
 use crate::duplication::Command;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::duplication::Phase;
 
 /// Returns the connected clusters a and b, which have data, and the ids of their duplications.
@@ -52,7 +53,7 @@ fn a_standby_that_never_connected_can_be_forced_or_opened_for_all() {
         let mut world = World::new(&[&[1], &[2]]);
         world.add_side(1, 0, Some("a"));
         let command = Command::Writer {
-            database: 0,
+            database: StoredDatabase(0),
             cluster,
             is_forced,
         };
@@ -75,7 +76,7 @@ fn clusters_that_name_different_initial_writers_agree_on_one() {
 #[test]
 fn a_misspelled_initial_writer_is_reported_and_can_be_replaced() {
     let (mut world, _) = connected(Some("aa"));
-    let status = world.instances[0].catalog.writer_status(0);
+    let status = world.instances[0].catalog.writer_status(StoredDatabase(0));
     assert!(status.waits_for.contains("the writer aa"), "{status:?}");
     assert!(appoint(&mut world, 0, 0, false));
     world.settle();

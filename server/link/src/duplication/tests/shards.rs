@@ -8,7 +8,7 @@ use crate::reservations::Frontier;
 use std::collections::BTreeMap;
 use tandem_merge::Origin;
 use tandem_proto::status::duplication::{Direction, Phase, Terms};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 
 /// Returns two connected clusters in which `a` is the writer, and the ids of their duplications.
 fn connected() -> (World, [u64; 2]) {
@@ -22,13 +22,13 @@ fn connected() -> (World, [u64; 2]) {
 
 fn writer(name: &str) -> Command {
     Command::Writer {
-        database: 0,
+        database: StoredDatabase(0),
         cluster: Some(name.to_owned()),
         is_forced: false,
     }
 }
 
-fn add(database: u32) -> Command {
+fn add(database: StoredDatabase) -> Command {
     let terms = Terms {
         database,
         remote: "b".to_owned(),
@@ -55,7 +55,7 @@ fn the_last_writes_need_every_shard_and_the_one_that_has_the_partition_now() {
     let report = |moves, is_served| GroupReport {
         promise: catalog.promise(),
         closed_at: [(
-            0,
+            StoredDatabase(0),
             if is_served {
                 writes(1)
             } else {
@@ -63,7 +63,7 @@ fn the_last_writes_need_every_shard_and_the_one_that_has_the_partition_now() {
             },
         )]
         .into(),
-        stays: [(0, Stay { moves, is_served })].into(),
+        stays: [(StoredDatabase(0), Stay { moves, is_served })].into(),
         missing: None,
     };
     let closed_at = |old, new, absence| {
@@ -77,7 +77,7 @@ fn the_last_writes_need_every_shard_and_the_one_that_has_the_partition_now() {
             sharding: Some(sharding),
             ..Facts::default()
         };
-        catalog.closed_at(0, &facts)
+        catalog.closed_at(StoredDatabase(0), &facts)
     };
     let (absent, served) = (|moves| report(moves, false), |moves| report(moves, true));
     assert_eq!(closed_at(served(0), absent(0), None), Some(writes(1)));
@@ -105,8 +105,10 @@ fn a_partition_that_nobody_reports_does_not_count_as_empty() {
         sharding: Some(Sharding::default()),
         ..world.facts(0)
     };
-    let refusal = world.instances[0].catalog.execute(add(1), &facts);
-    assert_eq!(refusal, Err(CommandError::Unreported(1)));
+    let refusal = world.instances[0]
+        .catalog
+        .execute(add(StoredDatabase(1)), &facts);
+    assert_eq!(refusal, Err(CommandError::Unreported(StoredDatabase(1))));
 }
 
 #[test]
@@ -114,16 +116,19 @@ fn a_gateway_that_has_lost_changes_gets_them_back_from_a_shard() {
     let (mut world, _) = connected();
     let mut outdated = world.instances[0].catalog.clone();
     world.run(0, writer("b")).unwrap();
-    world.run(0, add(1)).unwrap();
+    world.run(0, add(StoredDatabase(1))).unwrap();
     let mut shard = Catalog::default();
     assert!(!shard.follow(&world.instances[0].catalog.extract()));
-    assert!(shard.remotes.is_empty() && shard.is_closed(0, |_| true));
+    assert!(shard.remotes.is_empty() && shard.is_closed(StoredDatabase(0), |_| true));
 
     assert!(shard.follow(&outdated.extract()));
-    assert!(shard.is_closed(0, |_| true));
+    assert!(shard.is_closed(StoredDatabase(0), |_| true));
     outdated.recover(&shard.extract());
-    assert!(outdated.is_closed(0, |_| true));
-    assert_eq!(outdated.databases(), [0, 1].into());
+    assert!(outdated.is_closed(StoredDatabase(0), |_| true));
+    assert_eq!(
+        outdated.databases(),
+        [StoredDatabase(0), StoredDatabase(1)].into()
+    );
     assert!(!shard.follow(&outdated.extract()));
 }
 
@@ -136,17 +141,17 @@ fn a_shard_that_has_missed_a_removal_brings_back_neither_the_duplication_nor_its
     let old = shard.extract();
     for (at, id) in ids.into_iter().enumerate() {
         world
-            .run(at, Command::Change(0, id, Phase::Removed))
+            .run(at, Command::Change(StoredDatabase(0), id, Phase::Removed))
             .unwrap();
     }
     world.settle();
-    world.run(0, add(0)).unwrap();
+    world.run(0, add(StoredDatabase(0))).unwrap();
     let gateway = &mut world.instances[0].catalog;
     gateway.recover(&old);
     assert!(!shard.follow(&gateway.extract()));
     for catalog in [&*gateway, &shard] {
         assert_eq!(catalog.active().count(), 1);
-        assert!(!catalog.is_closed(0, |_| true));
+        assert!(!catalog.is_closed(StoredDatabase(0), |_| true));
     }
 }
 

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tandem_merge::Origin;
 use tandem_proto::status::duplication::Terms;
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 
 pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -43,7 +43,7 @@ pub(super) struct Instance {
 impl Instance {
     pub(super) fn is_open(&self) -> bool {
         let holds = |frontier: &Frontier| self.data.lacks(frontier) == 0;
-        self.is_master && !self.catalog.is_closed(0, holds)
+        self.is_master && !self.catalog.is_closed(StoredDatabase(0), holds)
     }
 
     pub(super) fn sync(&mut self) {
@@ -138,9 +138,9 @@ impl World {
             self.run(at, Command::Remote(remote.clone(), Remote::default()))
                 .unwrap();
             let terms = Terms {
-                database: own.1,
+                database: StoredDatabase(own.1),
                 remote,
-                target: far.1,
+                target: StoredDatabase(far.1),
                 merges,
                 ..Terms::default()
             };
@@ -179,7 +179,7 @@ impl World {
             has_keys: own.data != Frontier::default(),
             comparisons: waiting.filter_map(compare).collect(),
         };
-        Holdings::from([(0, holding)])
+        Holdings::from([(StoredDatabase(0), holding)])
     }
 
     pub(super) fn facts(&self, at: usize) -> Facts {
@@ -261,7 +261,7 @@ impl World {
             if reports && report.promise != promise {
                 report.closed_at = promise
                     .closed()
-                    .map(|n| (n, facts.own[&0].applied.clone()))
+                    .map(|n| (n, facts.own[&StoredDatabase(0)].applied.clone()))
                     .collect();
                 report.promise = promise;
             }
@@ -304,7 +304,7 @@ impl World {
             own.is_gateway()
                 && own.catalog.flows(&self.facts(at)).iter().any(|flow| {
                     (flow.remote.as_str(), flow.target, flow.is_outgoing)
-                        == (remote, 0, is_outgoing)
+                        == (remote, StoredDatabase(0), is_outgoing)
                 })
         };
         let is_near = self.instances[from].cluster == self.instances[to].cluster;

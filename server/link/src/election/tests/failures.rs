@@ -2,8 +2,8 @@
 
 use super::group::{A, B, C, D, Group, Process, id, term};
 use crate::election::prevote::Obstacle;
-use tandem_proto::Epoch;
 use tandem_proto::status::quorum::{ElectionCause, ElectionMode};
+use tandem_proto::{Epoch, StoredDatabase};
 
 #[track_caller]
 fn assert_undisturbed(group: &Group) {
@@ -135,7 +135,7 @@ fn a_leader_that_is_cut_off_in_either_direction_is_replaced() {
 #[test]
 fn a_write_that_holds_up_the_beacons_deposes_no_leader_unless_it_never_ends() {
     let mut group = Group::of_three();
-    group.all[A].facts.busy = vec![0];
+    group.all[A].facts.busy = vec![StoredDatabase(0)];
     group.run(25_000);
     assert_undisturbed(&group);
     group.run(10_000);

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tandem_lock::{Mutex, order};
 use tandem_merge::VersionVector;
+use tandem_proto::StoredDatabase;
 use tandem_store::{Database, Lsn};
 
 /// Longest interval between calls of [`Acks::tick`]. It is also called whenever a log has become
@@ -44,7 +45,7 @@ struct DatabaseAcks {
 
 /// Acknowledgements for all databases of a link. The applying thread and the timer share it.
 pub struct Acks {
-    accounts: Mutex<BTreeMap<u32, DatabaseAcks>, order::Acks>,
+    accounts: Mutex<BTreeMap<StoredDatabase, DatabaseAcks>, order::Acks>,
     /// Times of the last `Held` report and of the last ping.
     last_sent_ms: Mutex<(u64, u64), order::LastAck>,
     /// Whether the source has a reservation for this receiver.
@@ -82,7 +83,13 @@ impl Acks {
     }
 
     /// Appends an ack after everything up to `source_lsn` was applied.
-    pub(super) fn applied(&self, number: u32, source_lsn: Lsn, now: Now, out: &mut Vec<u8>) {
+    pub(super) fn applied(
+        &self,
+        number: StoredDatabase,
+        source_lsn: Lsn,
+        now: Now,
+        out: &mut Vec<u8>,
+    ) {
         let mut accounts = self.accounts.lock();
         let Some(account) = accounts.get_mut(&number) else {
             return;
@@ -110,7 +117,7 @@ impl Acks {
 
     /// Appends an ack after the new state of a full resync has received everything up to
     /// `source_lsn`.
-    pub(super) fn taken(&self, number: u32, source_lsn: Lsn, out: &mut Vec<u8>) {
+    pub(super) fn taken(&self, number: StoredDatabase, source_lsn: Lsn, out: &mut Vec<u8>) {
         if let Some(account) = self.accounts.lock().get_mut(&number)
             && source_lsn > account.applied_lsn
         {
@@ -121,7 +128,7 @@ impl Acks {
 
     /// Reports that the state of a full resync, with everything up to `source_lsn`, is in use and
     /// durable. The message contains the complete version vector.
-    pub(super) fn switched(&self, number: u32, source_lsn: Lsn, out: &mut Vec<u8>) {
+    pub(super) fn switched(&self, number: StoredDatabase, source_lsn: Lsn, out: &mut Vec<u8>) {
         let mut accounts = self.accounts.lock();
         let Some(account) = accounts.get_mut(&number) else {
             return;
@@ -211,7 +218,7 @@ impl Acks {
             if let Err(error) = database.sync() {
                 tracing::warn!(
                     error = &error as &dyn std::error::Error,
-                    database = database.number,
+                    database = database.number.0,
                     "failed to sync received records"
                 );
             }

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::transfer::TransferStatus;
 
 /// Least time between two samples.
@@ -17,8 +18,8 @@ const SAMPLES_MAX: usize = 30;
 #[derive(Debug, Default)]
 pub(super) struct Estimate {
     /// Number of records that each database has had. It stands in for the size until the scan begins.
-    records: BTreeMap<u32, u64>,
-    scans: BTreeMap<u32, Scan>,
+    records: BTreeMap<StoredDatabase, u64>,
+    scans: BTreeMap<StoredDatabase, Scan>,
     /// Size of the chunks of this session.
     chunk_bytes: u64,
     received_bytes: u64,
@@ -54,12 +55,17 @@ impl Scan {
 
 impl Estimate {
     /// Adds a database whose full resync was agreed on.
-    pub(super) fn add_database(&mut self, database: u32, records: u64) {
+    pub(super) fn add_database(&mut self, database: StoredDatabase, records: u64) {
         self.records.insert(database, records);
     }
 
     /// Begins a scan, or continues one after `done_bytes`.
-    pub(super) fn begin_scan(&mut self, database: u32, announced_bytes: u64, done_bytes: u64) {
+    pub(super) fn begin_scan(
+        &mut self,
+        database: StoredDatabase,
+        announced_bytes: u64,
+        done_bytes: u64,
+    ) {
         let scan = self.scans.entry(database).or_default();
         scan.announced_bytes = announced_bytes;
         scan.done_bytes = done_bytes;
@@ -68,7 +74,7 @@ impl Estimate {
     /// Counts a chunk of `bytes`, for which `received_bytes` were sent. A part of a large object has a single hash.
     pub(super) fn add_chunk(
         &mut self,
-        database: u32,
+        database: StoredDatabase,
         hashes: RangeInclusive<u64>,
         bytes: u64,
         received_bytes: u64,
@@ -84,7 +90,7 @@ impl Estimate {
         }
     }
 
-    pub(super) fn end_scan(&mut self, database: u32) {
+    pub(super) fn end_scan(&mut self, database: StoredDatabase) {
         self.scans.entry(database).or_default().is_complete = true;
     }
 
@@ -154,9 +160,9 @@ mod tests {
 
     fn begun(announced_bytes: u64) -> Estimate {
         let mut estimate = Estimate::default();
-        estimate.add_database(0, 10);
+        estimate.add_database(StoredDatabase(0), 10);
         assert_eq!(estimate.status(), None);
-        estimate.begin_scan(0, announced_bytes, 0);
+        estimate.begin_scan(StoredDatabase(0), announced_bytes, 0);
         assert!(estimate.sample(0));
         assert!(!estimate.sample(999));
         estimate
@@ -170,7 +176,7 @@ mod tests {
     #[test]
     fn hashes_correct_the_size_of_compressed_data() {
         let mut estimate = begun(500);
-        estimate.add_chunk(0, quarter(0), 1000, 7);
+        estimate.add_chunk(StoredDatabase(0), quarter(0), 1000, 7);
         estimate.sample(10_000);
         let expected = TransferStatus {
             total_bytes: 4000,
@@ -184,34 +190,34 @@ mod tests {
     #[test]
     fn the_part_before_a_cut_is_done_but_does_not_raise_the_rate() {
         let mut estimate = begun(4000);
-        estimate.begin_scan(0, 4000, 2000);
-        estimate.add_chunk(0, quarter(2), 1000, 0);
+        estimate.begin_scan(StoredDatabase(0), 4000, 2000);
+        estimate.add_chunk(StoredDatabase(0), quarter(2), 1000, 0);
         assert_eq!(text_at(&mut estimate, 10), "75 %, 0 min 10 s left");
     }
 
     #[test]
     fn large_objects_are_measured_by_the_announced_size() {
         let mut estimate = begun(4000);
-        estimate.add_chunk(0, 0..=u64::MAX, 1000, 0);
-        estimate.add_chunk(0, 5..=5, 1000, 0);
+        estimate.add_chunk(StoredDatabase(0), 0..=u64::MAX, 1000, 0);
+        estimate.add_chunk(StoredDatabase(0), 5..=5, 1000, 0);
         assert_eq!(text_at(&mut estimate, 10), "50 %, 0 min 10 s left");
-        estimate.add_chunk(0, 5..=5, 3000, 0);
+        estimate.add_chunk(StoredDatabase(0), 5..=5, 3000, 0);
         assert_eq!(text_at(&mut estimate, 20), "99 %");
     }
 
     #[test]
     fn complete_and_queued_databases_count() {
         let mut estimate = begun(1500);
-        estimate.add_database(1, 30);
-        estimate.add_chunk(0, 0..=u64::MAX, 1000, 0);
-        estimate.end_scan(0);
+        estimate.add_database(StoredDatabase(1), 30);
+        estimate.add_chunk(StoredDatabase(0), 0..=u64::MAX, 1000, 0);
+        estimate.end_scan(StoredDatabase(0));
         assert_eq!(text_at(&mut estimate, 10), "25 %, 0 min 30 s left");
     }
 
     #[test]
     fn a_stalled_scan_has_no_time_left() {
         let mut estimate = begun(4000);
-        estimate.add_chunk(0, quarter(0), 1000, 0);
+        estimate.add_chunk(StoredDatabase(0), quarter(0), 1000, 0);
         for seconds in 1..40 {
             estimate.sample(seconds * 1000);
         }

@@ -22,6 +22,7 @@ use std::sync::Arc;
 use tandem_merge::codec::Reader;
 use tandem_merge::record::peek;
 use tandem_merge::{History, SparseVector};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkState;
 use tandem_proto::status::quorum::Term;
 use tandem_store::resync::{Chunk, FullResync, Mode};
@@ -60,7 +61,10 @@ impl ReceiverSession {
             .map_err(|error| ReceiveError::role(&error))
     }
 
-    pub(super) fn full_resync(&mut self, number: u32) -> Result<&mut Resync, ReceiveError> {
+    pub(super) fn full_resync(
+        &mut self,
+        number: StoredDatabase,
+    ) -> Result<&mut Resync, ReceiveError> {
         let incoming = self.incoming(number)?;
         incoming.full_resync.as_deref_mut().ok_or(NOT_AGREED)
     }
@@ -68,7 +72,7 @@ impl ReceiverSession {
     pub(super) fn full_begin(
         &mut self,
         host: &dyn Host,
-        number: u32,
+        number: StoredDatabase,
         mode: FullMode,
         (bytes, history): (u64, &[u8]),
     ) -> Result<(), ReceiveError> {
@@ -93,7 +97,7 @@ impl ReceiverSession {
         if let Some(resync) = incoming.full_resync.as_deref_mut() {
             resync.full = Some(full);
         }
-        tracing::info!(database = number, ?mode, bytes, "full resync begins");
+        tracing::info!(database = number.0, ?mode, bytes, "full resync begins");
         let vv = map.vector(history.vv.rows()).map_err(StoreError::from)?;
         incoming.source_holds(&vv);
         self.estimate.begin_scan(number, bytes, 0);
@@ -103,7 +107,7 @@ impl ReceiverSession {
 
     pub(super) fn full_outline(
         &mut self,
-        database: u32,
+        database: StoredDatabase,
         outline: &[u8],
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
@@ -112,7 +116,11 @@ impl ReceiverSession {
         Ok(())
     }
 
-    pub(super) fn full_part(&mut self, number: u32, packed: &[u8]) -> Result<(), ReceiveError> {
+    pub(super) fn full_part(
+        &mut self,
+        number: StoredDatabase,
+        packed: &[u8],
+    ) -> Result<(), ReceiveError> {
         let resync = self.full_resync(number)?;
         begun(resync)?;
         if resync.part.len() + packed.len() > CHUNK_BYTES_MAX {
@@ -124,7 +132,7 @@ impl ReceiverSession {
 
     pub(super) fn full_slice(
         &mut self,
-        number: u32,
+        number: StoredDatabase,
         chunk: Chunk,
         packed: &[u8],
         now: Now,
@@ -147,7 +155,7 @@ impl ReceiverSession {
     pub(super) fn full_end(
         &mut self,
         host: &dyn Host,
-        number: u32,
+        number: StoredDatabase,
         vv: &SparseVector,
         now: Now,
         out: &mut Vec<u8>,
@@ -171,7 +179,7 @@ impl ReceiverSession {
     pub(super) fn full_records(
         &mut self,
         host: &dyn Host,
-        number: u32,
+        number: StoredDatabase,
         (lsn, packed): (Lsn, &[u8]),
         now: Now,
         out: &mut Vec<u8>,
@@ -193,7 +201,7 @@ impl ReceiverSession {
         self.catch_up(host, number, packed.len(), now, out)
     }
 
-    pub(super) fn database_with_backlog(&self) -> Option<u32> {
+    pub(super) fn database_with_backlog(&self) -> Option<StoredDatabase> {
         self.databases.iter().find_map(|(number, incoming)| {
             let full = incoming.full_resync.as_ref()?.full.as_ref()?;
             full.has_backlog().then_some(*number)
@@ -204,7 +212,7 @@ impl ReceiverSession {
     pub(super) fn catch_up(
         &mut self,
         host: &dyn Host,
-        number: u32,
+        number: StoredDatabase,
         added_bytes: usize,
         now: Now,
         out: &mut Vec<u8>,
@@ -227,7 +235,7 @@ impl ReceiverSession {
     fn switch_when_ready(
         &mut self,
         host: &dyn Host,
-        number: u32,
+        number: StoredDatabase,
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
@@ -258,7 +266,7 @@ impl ReceiverSession {
     fn overwrite(
         &mut self,
         host: &dyn Host,
-        numbers: &[u32],
+        numbers: &[StoredDatabase],
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
@@ -280,7 +288,7 @@ impl ReceiverSession {
     fn switch(
         &mut self,
         host: &dyn Host,
-        number: u32,
+        number: StoredDatabase,
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {

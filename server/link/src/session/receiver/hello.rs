@@ -3,6 +3,7 @@
 use crate::message::{
     FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, Welcome, WelcomeDatabase,
 };
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::{Database, Store};
 
@@ -15,7 +16,7 @@ pub fn held_databases(
     if requested.is_some() && store.opened().next().is_none() {
         // The request needs a database to carry it. Otherwise it would wait for a later handshake, and discard the data
         // written until then. If opening fails, the first record reports the same error.
-        drop(store.database(0));
+        drop(store.database(StoredDatabase(0)));
     }
     if kind == LinkKind::Replica && store.is_partitioned() {
         // The source counts the records in a hello as synced, and a move relies on that. A log that fails ends the link.
@@ -35,7 +36,7 @@ pub fn held_databases(
 
 /// Whether the receiver has any objects that a full resync might send again. If not, it gets whole chunks, which need
 /// no round trips. `only` names the database of a session that has just one.
-pub fn has_objects_to_compare(store: &Store, only: Option<u32>) -> bool {
+pub fn has_objects_to_compare(store: &Store, only: Option<StoredDatabase>) -> bool {
     if let Some(number) = only {
         return store.get(number).is_some_and(|it| has_objects(it));
     }
@@ -50,7 +51,7 @@ fn has_objects(database: &Database) -> bool {
 }
 
 /// Requests a full resync of each damaged database, and returns their numbers. A master keeps its own writes.
-pub fn request_refills(store: &Store, hello: &mut Hello) -> Vec<u32> {
+pub fn request_refills(store: &Store, hello: &mut Hello) -> Vec<StoredDatabase> {
     let mode = match hello.kind {
         LinkKind::Replica => FullMode::Replace,
         LinkKind::Peer | LinkKind::Handover => FullMode::Merge,

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_merge::record::has_closes;
 use tandem_merge::{RecordHeader, VersionVector};
-use tandem_proto::ServerId;
 use tandem_proto::status::LinkState;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::database::OriginMap;
 use tandem_store::resync::FullResync;
 use tandem_store::{Database, Lsn, StoreError};
@@ -143,7 +143,7 @@ impl Resync {
     }
 
     /// Switches to the new state.
-    pub(super) fn switch(self, database: u32, now: Now) -> Result<Switched, StoreError> {
+    pub(super) fn switch(self, database: StoredDatabase, now: Now) -> Result<Switched, StoreError> {
         let reused_bytes = self.reused_bytes();
         let pause = self.full.map_or(Ok(Duration::ZERO), FullResync::switch)?;
         Ok(Switched {
@@ -161,7 +161,7 @@ impl Resync {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Switched {
     /// Number of the database.
-    pub database: u32,
+    pub database: StoredDatabase,
     /// Treatment of the previous local state.
     pub mode: FullMode,
     /// Size of the received objects in bytes.

@@ -5,6 +5,7 @@
 //! receiver                 FullBookmark ─┴─▶ FullBegin, if there is none or the source cannot continue there
 //! ```
 
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::resync::Mode;
 
@@ -47,7 +48,7 @@ impl ReceiverSession {
     /// Tells the source where a paused resync stands.
     pub(super) fn full_query(
         &mut self,
-        database: u32,
+        database: StoredDatabase,
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
@@ -75,7 +76,7 @@ impl ReceiverSession {
     }
 
     /// Continues the resync that was offered.
-    pub(super) fn full_resumed(&mut self, database: u32) -> Result<(), ReceiveError> {
+    pub(super) fn full_resumed(&mut self, database: StoredDatabase) -> Result<(), ReceiveError> {
         let map = self.incoming(database)?.map.clone();
         let resync = self.full_resync(database)?;
         let Some(mut paused) = resync.offered.take() else {
@@ -83,7 +84,11 @@ impl ReceiverSession {
                 "a continuation without a bookmark",
             ));
         };
-        tracing::info!(database, bytes = paused.bytes, "full resync continues");
+        tracing::info!(
+            database = database.0,
+            bytes = paused.bytes,
+            "full resync continues"
+        );
         paused.full.resume(&map);
         let announced = paused.full.expected_bytes();
         let earlier = paused.full.chunk_bytes();

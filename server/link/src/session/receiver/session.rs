@@ -21,7 +21,7 @@ use tandem_merge::{ORIGINS_MAX, Origin, Origins, VersionVector};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_proto::{InstanceId, ServerId};
+use tandem_proto::{InstanceId, ServerId, StoredDatabase};
 use tandem_store::database::OriginMap;
 use tandem_store::resync::{Chunk, FullResync};
 use tandem_store::{Lsn, StoreError};
@@ -34,9 +34,9 @@ pub struct Progress {
     /// Records that were present already.
     pub duplicates: u64,
     /// Database whose log has grown.
-    pub appended: Option<u32>,
+    pub appended: Option<StoredDatabase>,
     /// Database and LSN in the source's log up to which it was received.
-    pub received: Option<(u32, Lsn)>,
+    pub received: Option<(StoredDatabase, Lsn)>,
     /// Full resyncs that are complete.
     pub switched: Vec<Switched>,
     /// Whether a commit point has moved.
@@ -57,8 +57,8 @@ pub struct ReceiverSession {
     source_run: u64,
     /// The group of a replica in Async mode.
     async_group: Option<ServerId>,
-    pub(super) databases: BTreeMap<u32, Incoming>,
-    refused: BTreeMap<u32, Refusal>,
+    pub(super) databases: BTreeMap<StoredDatabase, Incoming>,
+    refused: BTreeMap<StoredDatabase, Refusal>,
     pub(super) acks: Arc<Acks>,
     pub(super) progress: Progress,
     /// False once a step has failed, which may have left a full resync half changed.
@@ -370,7 +370,7 @@ impl ReceiverSession {
     }
 
     /// Notes that a database has the source's log up to this LSN, unless its state is being replaced.
-    pub(super) fn note_received(&mut self, number: u32, lsn: Lsn) {
+    pub(super) fn note_received(&mut self, number: StoredDatabase, lsn: Lsn) {
         let incoming = self
             .databases
             .get(&number)
@@ -456,7 +456,10 @@ impl ReceiverSession {
         }
     }
 
-    pub(super) fn incoming(&mut self, number: u32) -> Result<&mut Incoming, ReceiveError> {
+    pub(super) fn incoming(
+        &mut self,
+        number: StoredDatabase,
+    ) -> Result<&mut Incoming, ReceiveError> {
         self.databases
             .get_mut(&number)
             .ok_or(ReceiveError::Unexpected(
@@ -467,7 +470,7 @@ impl ReceiverSession {
     fn announced(
         &mut self,
         host: &dyn Host,
-        number: u32,
+        number: StoredDatabase,
         (first, origins): (u32, &[Origin]),
         now: Now,
     ) -> Result<(), ReceiveError> {
@@ -505,7 +508,7 @@ impl ReceiverSession {
     fn records(
         &mut self,
         host: &dyn Host,
-        number: u32,
+        number: StoredDatabase,
         (lsn, packed): (Lsn, &[u8]),
         now: Now,
         out: &mut Vec<u8>,
@@ -536,7 +539,7 @@ impl ReceiverSession {
     /// Handles a report about the source's position.
     fn head(
         &mut self,
-        number: u32,
+        number: StoredDatabase,
         lsn: Lsn,
         rows: &Rows,
         now: Now,
@@ -555,7 +558,7 @@ impl ReceiverSession {
         Ok(())
     }
 
-    fn acknowledge(&mut self, number: u32, lsn: Lsn, now: Now, out: &mut Vec<u8>) {
+    fn acknowledge(&mut self, number: StoredDatabase, lsn: Lsn, now: Now, out: &mut Vec<u8>) {
         self.progress.received = Some((number, lsn));
         self.note_received(number, lsn);
         self.acks.applied(number, lsn, now, out);

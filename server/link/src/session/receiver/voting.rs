@@ -10,6 +10,7 @@ use crate::session::handshake::Held;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tandem_merge::VersionVector;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
 use tandem_store::{Database, Lsn, Store};
@@ -33,7 +34,7 @@ pub(super) struct Voting {
     pub(super) is_durable: bool,
     pub(super) has_voted: bool,
     /// For each database, the batches that are not committed, oldest first.
-    batches: BTreeMap<u32, VecDeque<BatchEnd>>,
+    batches: BTreeMap<StoredDatabase, VecDeque<BatchEnd>>,
 }
 
 impl Voting {
@@ -235,7 +236,7 @@ fn discard_tails(
             Ok(is_rewound) => needs_resync |= !is_rewound,
             Err(error) => {
                 let error = &error as &dyn std::error::Error;
-                tracing::warn!(error, database = database.number, "failed to rewind");
+                tracing::warn!(error, database = database.number.0, "failed to rewind");
                 needs_resync = true;
             }
         }

@@ -9,8 +9,8 @@ use crate::session::reservation_table::ReservationTable;
 use crate::session::state::state_of;
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, VersionVector};
-use tandem_proto::ServerId;
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::{Store, StoreError};
 
 /// Decides about each database that either side has. No database stays locked between two
@@ -22,7 +22,7 @@ pub fn answer_databases(
     is_same_cluster: bool,
 ) -> Result<Vec<WelcomeDatabase>, StoreError> {
     let nothing = HelloDatabase {
-        number: 0,
+        number: StoredDatabase(0),
         origins: Origins::default(),
         vv: VersionVector::new(),
         requested_resync: hello
@@ -32,7 +32,7 @@ pub fn answer_databases(
             .reduce(Option::and)
             .flatten(),
     };
-    let mut wanted: BTreeMap<u32, &HelloDatabase> = store
+    let mut wanted: BTreeMap<StoredDatabase, &HelloDatabase> = store
         .opened()
         .map(|database| (database.number, &nothing))
         .collect();
@@ -53,7 +53,7 @@ pub fn answer_databases(
     let is_empty = |it: &HelloDatabase| it.vv.is_empty();
     let is_new = hello.kind == LinkKind::Replica && hello.databases.iter().all(is_empty);
     let filling = (is_new && store.is_partitioned()).then_some(FullMode::Replace);
-    let answer = |(number, theirs): (u32, &HelloDatabase)| {
+    let answer = |(number, theirs): (StoredDatabase, &HelloDatabase)| {
         let mut theirs = theirs.clone();
         if store.place(number).is_absent() {
             // Another shard has this partition. The receiver gets its own state back, until its shard map says so too.
@@ -89,7 +89,7 @@ pub fn answer_databases(
 pub fn answer_database(
     store: &Store,
     hello: &Hello,
-    number: u32,
+    number: StoredDatabase,
     theirs: &HelloDatabase,
     is_same_cluster: bool,
 ) -> Result<WelcomeDatabase, StoreError> {
@@ -126,7 +126,7 @@ pub fn answer_database(
     Ok(answer)
 }
 
-fn absent(number: u32, count: u32) -> WelcomeDatabase {
+fn absent(number: StoredDatabase, count: u32) -> WelcomeDatabase {
     let text = format!(
         "the source has {count} databases and no database {number}; set `databases` to the same \
          number on all instances"
@@ -158,7 +158,7 @@ pub fn check_server_ids(store: &Store, server_id: ServerId, hello: &Hello) -> Re
 pub fn check_not_cloned<'a>(
     store: &Store,
     own: Option<Origin>,
-    held: impl IntoIterator<Item = (u32, &'a Origins, &'a VersionVector)>,
+    held: impl IntoIterator<Item = (StoredDatabase, &'a Origins, &'a VersionVector)>,
 ) -> Result<(), Refusal> {
     let Some(own) = own else { return Ok(()) };
     for (number, origins, vv) in held {

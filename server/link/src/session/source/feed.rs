@@ -18,6 +18,7 @@ use crate::session::view::{SharedView, View};
 use std::sync::Arc;
 use tandem_merge::record::peek;
 use tandem_merge::{Dot, OriginIndex, VersionVector};
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkState;
 use tandem_store::database::Sending;
 use tandem_store::log::{Class, LogReader, ReadError, RecentBudget};
@@ -421,7 +422,11 @@ impl Feed {
             if entry.class == Class::Record {
                 if entry.payload.len() > LOG_RECORD_MAX {
                     let (start, bytes) = (entry.start, entry.payload.len());
-                    tracing::error!(database = number, bytes, "a record is too large for a link");
+                    tracing::error!(
+                        database = number.0,
+                        bytes,
+                        "a record is too large for a link"
+                    );
                     return Err(give_up(&self.database, start));
                 }
                 let (origin, sequence) = peek(entry.payload)?;
@@ -472,7 +477,7 @@ impl Feed {
             return Ok(());
         }
         tracing::error!(
-            database = self.database.number,
+            database = self.database.number.0,
             segment = position.segment,
             offset = position.offset,
             %damage,
@@ -552,7 +557,7 @@ impl Feed {
     }
 }
 
-fn has_switched(database: u32, receiver: &Receiver) -> bool {
+fn has_switched(database: StoredDatabase, receiver: &Receiver) -> bool {
     receiver
         .progress(database, |progress| progress.has_switched)
         .unwrap_or(false)

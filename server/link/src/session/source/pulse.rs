@@ -5,6 +5,7 @@ use crate::message::{AILING, Message};
 use crate::quorum::BEACON_PERIOD_MS;
 use crate::session::hearing::Ailment;
 use std::collections::BTreeMap;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::quorum::Term;
 use tandem_store::Lsn;
 
@@ -17,7 +18,7 @@ pub(super) struct Pulse {
     /// Time of the last beacon.
     beacon_ms: Option<u64>,
     /// The last commit point that was sent for each database.
-    told: BTreeMap<u32, Lsn>,
+    told: BTreeMap<StoredDatabase, Lsn>,
     /// Whether records were sent that the replica does not know to be committed.
     has_backlog: bool,
     /// Time of the last batch of records.
@@ -69,7 +70,13 @@ impl Pulse {
     }
 
     /// Appends the commit point of a database if it is new. `sent` is the end of the records that the replica has.
-    pub(super) fn tell(&mut self, database: u32, lsn: Option<Lsn>, sent: Lsn, out: &mut Vec<u8>) {
+    pub(super) fn tell(
+        &mut self,
+        database: StoredDatabase,
+        lsn: Option<Lsn>,
+        sent: Lsn,
+        out: &mut Vec<u8>,
+    ) {
         self.has_backlog |= lsn.is_none_or(|lsn| lsn < sent);
         if let Some(lsn) = lsn
             && self.told.insert(database, lsn) != Some(lsn)

@@ -19,7 +19,7 @@ use tandem_lock::{Mutex, order};
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, SparseVector, VersionVector};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{LinkKind, LinkState, ReceiverStatus};
-use tandem_proto::{InstanceId, ServerId};
+use tandem_proto::{InstanceId, ServerId, StoredDatabase};
 use tandem_store::{Database, Lsn};
 
 /// Maximum number of head samples that wait for an ack. Further ones are dropped.
@@ -179,12 +179,12 @@ pub struct Receiver {
     pub(super) resumes: bool,
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
-    progress: Mutex<BTreeMap<u32, DatabaseProgress>, order::Progress>,
+    progress: Mutex<BTreeMap<StoredDatabase, DatabaseProgress>, order::Progress>,
     /// Partitions that the receiver still had at the handshake, although this instance no longer has them.
-    leftovers: Mutex<Vec<u32>>,
+    leftovers: Mutex<Vec<StoredDatabase>>,
     /// Databases in which the receiver has records that no view shows, because the session has not begun or has
     /// refused them.
-    untracked: Mutex<Vec<u32>>,
+    untracked: Mutex<Vec<StoredDatabase>>,
     last_received_ms: AtomicU64,
     /// When the receiver last made progress, or was not behind.
     moved_ms: AtomicU64,
@@ -255,14 +255,14 @@ impl Receiver {
     }
 
     /// Notes that the session has begun, without the `refused` databases.
-    pub(super) fn note_begun(&self, refused: &[u32]) {
+    pub(super) fn note_begun(&self, refused: &[StoredDatabase]) {
         self.untracked.lock().retain(|it| refused.contains(it));
     }
 
     /// Runs `with` on the progress in one database.
     pub(super) fn progress<R>(
         &self,
-        database: u32,
+        database: StoredDatabase,
         with: impl FnOnce(&mut DatabaseProgress) -> R,
     ) -> Option<R> {
         self.progress.lock().get_mut(&database).map(with)
@@ -312,7 +312,8 @@ impl Receiver {
                 let heard_ms = now.uptime_ms.max(1);
                 let asked_ms = asked_ms.min(heard_ms);
                 let vote = Vote { asked_ms, heard_ms };
-                outcome.has_committed = self.count(endpoint, Some(vote), 0..=u32::MAX);
+                let all = StoredDatabase(0)..=StoredDatabase(u32::MAX);
+                outcome.has_committed = self.count(endpoint, Some(vote), all);
             }
             Message::Held { database, held } => {
                 // Update the view before the reservation. Otherwise the log could be purged while the view still lacks
@@ -373,7 +374,12 @@ impl Receiver {
     }
 
     /// Passes the progress of a voter in these databases to the leader's tally.
-    fn count(&self, endpoint: &Endpoint, vote: Option<Vote>, numbers: RangeInclusive<u32>) -> bool {
+    fn count(
+        &self,
+        endpoint: &Endpoint,
+        vote: Option<Vote>,
+        numbers: RangeInclusive<StoredDatabase>,
+    ) -> bool {
         let Some((term, Some(is_durable))) = *self.voting.lock() else {
             return false;
         };
@@ -427,7 +433,7 @@ impl Receiver {
     }
 
     /// Whether the receiver has acknowledged a record.
-    pub fn holds(&self, database: u32, dot: Dot) -> bool {
+    pub fn holds(&self, database: StoredDatabase, dot: Dot) -> bool {
         self.progress(database, |progress| {
             progress.view.lock().holds(dot.origin, dot.sequence)
         })
@@ -482,16 +488,16 @@ impl Receiver {
     }
 
     /// Whether the receiver has reported these records as durable on all instances of its group.
-    pub fn group_holds(&self, database: u32, records: &Frontier) -> bool {
+    pub fn group_holds(&self, database: StoredDatabase, records: &Frontier) -> bool {
         self.progress(database, |it| it.held_by_group.lacks(records) == 0) == Some(true)
     }
 
-    pub(super) fn note_leftover(&self, database: u32) {
+    pub(super) fn note_leftover(&self, database: StoredDatabase) {
         self.leftovers.lock().push(database);
     }
 
     /// Whether the receiver is known to hold records of a database.
-    pub fn has_copy(&self, database: u32) -> bool {
+    pub fn has_copy(&self, database: StoredDatabase) -> bool {
         let holds_any =
             |it: &mut DatabaseProgress| !it.view.lock().is_within(&VersionVector::new());
         self.leftovers.lock().contains(&database)
@@ -499,7 +505,7 @@ impl Receiver {
     }
 
     /// Returns the LSN in the local log up to which the receiver holds all records durably.
-    pub fn durable_lsn(&self, database: u32) -> Lsn {
+    pub fn durable_lsn(&self, database: StoredDatabase) -> Lsn {
         self.progress(database, |progress| progress.durable_lsn)
             .unwrap_or(Lsn::ZERO)
     }

@@ -1,5 +1,6 @@
 //! Turns the scan of a full resync into outlines and slices.
 
+use tandem_proto::StoredDatabase;
 use tandem_store::StoreError;
 use tandem_store::resync::{Chunk, Offer};
 
@@ -11,7 +12,7 @@ use crate::session::endpoint::Permit;
 
 /// The scan of one database for one receiver.
 pub(super) struct Scanning {
-    database: u32,
+    database: StoredDatabase,
     scan: Box<dyn Scan>,
     offers: Offers,
     sizes: BatchSizes,
@@ -22,7 +23,7 @@ pub(super) struct Scanning {
 
 impl Scanning {
     pub(super) fn new(
-        database: u32,
+        database: StoredDatabase,
         scan: Box<dyn Scan>,
         sizes: BatchSizes,
         permit: Permit,

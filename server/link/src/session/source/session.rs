@@ -17,6 +17,7 @@ use crate::session::state::state_of;
 use crate::session::window::Window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::database::Sending;
 use tandem_store::log::RecentBudget;
@@ -42,16 +43,16 @@ pub struct SourceSession {
     settings: SourceSettings,
     receiver: Arc<Receiver>,
     hello: Arc<Hello>,
-    feeds: BTreeMap<u32, Feed>,
+    feeds: BTreeMap<StoredDatabase, Feed>,
     /// Databases that are sent only up to a hole. They also count as refused.
     prefixes: Vec<PrefixFeed>,
-    refused: BTreeSet<u32>,
+    refused: BTreeSet<StoredDatabase>,
     /// Absent partitions for which the receiver has got its own origins back. Their records need another handshake.
-    placeholders: BTreeSet<u32>,
+    placeholders: BTreeSet<StoredDatabase>,
     /// Whether databases that the handshake did not name are sent, too.
     sends_all: bool,
     /// Number of the database that was served last.
-    last: u32,
+    last: StoredDatabase,
     /// Version of the reservations that were announced last; 0 for none.
     reservations: u64,
     /// Present if the receiver is a replica of a leader.
@@ -78,7 +79,7 @@ impl Drop for SourceSession {
         let Some((term, Some(false))) = *receiver.voting.lock() else {
             return;
         };
-        let extent = |number: &u32| {
+        let extent = |number: &StoredDatabase| {
             let database = receiver.progress(*number, |it| Arc::clone(&it.database))?;
             Extent::of(&database, &receiver.acknowledged(&database)?)
         };
@@ -115,7 +116,7 @@ impl SourceSession {
             refused: BTreeSet::new(),
             placeholders: BTreeSet::new(),
             sends_all: true,
-            last: 0,
+            last: StoredDatabase(0),
             reservations: 0,
             pulse: term.map(Pulse::new),
             budget: RecentBudget::new(RECENT_BATCHES_MAX * settings.sizes.bytes),
@@ -282,8 +283,8 @@ impl SourceSession {
             prefix.step(&self.receiver, self.settings.sizes, out);
             return Ok(true);
         }
-        let next = self.last.saturating_add(1);
-        let order: Vec<u32> = self
+        let next = self.last.next();
+        let order: Vec<StoredDatabase> = self
             .feeds
             .range(next..)
             .chain(self.feeds.range(..next))
@@ -372,7 +373,7 @@ impl SourceSession {
     }
 
     /// Whether the database's log below this LSN was sent.
-    pub fn has_sent(&self, database: u32, lsn: Lsn) -> bool {
+    pub fn has_sent(&self, database: StoredDatabase, lsn: Lsn) -> bool {
         match self.feeds.get(&database) {
             Some(feed) => feed.lsn() >= lsn,
             // A database that was opened after the handshake begins with the next step.

@@ -1,6 +1,7 @@
 //! Settings of a source's session: batch sizes, and how to run a scan.
 
 use crate::message::Message;
+use tandem_proto::StoredDatabase;
 use tandem_store::StoreError;
 use tandem_store::resync::{Chunk, Source};
 
@@ -43,7 +44,7 @@ impl BatchSizes {
     /// Appends the frames of a chunk.
     pub(crate) fn encode_chunk(
         self,
-        database: u32,
+        database: StoredDatabase,
         chunk: Chunk,
         mut packed: &[u8],
         out: &mut Vec<u8>,
@@ -81,7 +82,7 @@ impl Default for BatchSizes {
 }
 
 /// Starts a scan of a database, given its number and the approximate chunk size in bytes.
-pub type BeginScan = fn(Source, u32, usize) -> Result<Box<dyn Scan>, StoreError>;
+pub type BeginScan = fn(Source, StoredDatabase, usize) -> Result<Box<dyn Scan>, StoreError>;
 
 /// Settings of a source's session.
 #[derive(Debug, Clone, Copy)]

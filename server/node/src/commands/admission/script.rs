@@ -8,7 +8,7 @@ use crate::commands::step::{Request, Step};
 use crate::state::server::Server;
 use crate::state::session::Session;
 use tandem_proto::command::{Chosen, CommandSpec, Flags, Mode, Named, Rules};
-use tandem_proto::{Code, Refusal};
+use tandem_proto::{Code, Refusal, StoredDatabase};
 use tandem_script::ScriptFlags;
 
 pub(crate) const UNKNOWN_IN_SCRIPT: Refusal =
@@ -78,7 +78,7 @@ impl From<Refusal> for ScriptDenial {
 /// A running script.
 pub(crate) struct Script {
     /// Stored number of the database that the script has selected.
-    pub(crate) database: u32,
+    pub(crate) database: StoredDatabase,
     /// Whether writes are forbidden, by the script's flags or by a `_RO` command.
     is_read_only: bool,
     /// Whether any key, database or library is locked for the script.

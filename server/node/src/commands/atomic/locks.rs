@@ -7,6 +7,7 @@ use crate::state::server::Server;
 use crate::state::session::Session;
 use smallvec::SmallVec;
 use tandem_execute::CopyRequest;
+use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandId, Mode};
 
 /// The locks needed in one database.
@@ -26,12 +27,12 @@ pub(crate) struct Needs<'k>(pub(super) ByDatabase<Need<'k>>);
 
 impl<'k> Needs<'k> {
     /// Adds a key.
-    pub(super) fn add_key(&mut self, database: u32, key: &'k [u8]) {
+    pub(super) fn add_key(&mut self, database: StoredDatabase, key: &'k [u8]) {
         self.0.entry(database).keys.push(key);
     }
 
     /// Adds a whole database.
-    pub(crate) fn add_database(&mut self, database: u32) {
+    pub(crate) fn add_database(&mut self, database: StoredDatabase) {
         self.0.entry(database).whole = true;
     }
 
@@ -83,13 +84,13 @@ impl<'k> Needs<'k> {
     }
 
     /// Returns a partition whose keys are needed, and which is not served.
-    pub(super) fn departed(&self, server: &Server) -> Option<u32> {
+    pub(super) fn departed(&self, server: &Server) -> Option<StoredDatabase> {
         self.used()
             .find(|number| !server.instance.shards.shows(*number))
     }
 
     /// Iterates over the databases in which any key is needed.
-    pub(super) fn used(&self) -> impl Iterator<Item = u32> {
+    pub(super) fn used(&self) -> impl Iterator<Item = StoredDatabase> {
         let needs = self.0.iter();
         needs.filter_map(|(number, need)| (need.whole || !need.keys.is_empty()).then_some(number))
     }

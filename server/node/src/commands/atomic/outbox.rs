@@ -5,20 +5,21 @@ use crate::commands::uses::Restored;
 use crate::notify::keyspace_events::{Event, KeyEvent};
 use crate::state::server::Server;
 use tandem_instance::base::publication::Topic;
+use tandem_proto::StoredDatabase;
 
 /// A message, an event, or a use of a key.
 #[derive(Debug)]
 pub(super) enum Outgoing {
     /// A keyspace event.
     Event {
-        database: u32,
+        database: StoredDatabase,
         event: Event,
         key: Vec<u8>,
         fields: Vec<Vec<u8>>,
     },
     /// A message of `PUBLISH` or `SPUBLISH`.
     Message {
-        database: u32,
+        database: StoredDatabase,
         topic: Topic,
         channel: Vec<u8>,
         payload: Vec<u8>,

@@ -6,12 +6,13 @@ use crate::commands::step::Step;
 use crate::notify::keyspace_events::{KeyEvent, KeyStates, Ran, transfer};
 use tandem_execute::copy_across;
 use tandem_merge::Draft;
+use tandem_proto::StoredDatabase;
 use tandem_proto::reply::Reply;
 
 /// Runs a `COPY` or `MOVE` from the stored database `from` into another one, and returns its keyspace events.
 pub(super) fn copy_step<'q>(
     drafts: &mut ByDatabase<Draft<'_>>,
-    from: u32,
+    from: StoredDatabase,
     across: &Transfer<'q>,
     reply: &mut Reply<'_>,
 ) -> Vec<KeyEvent<'q>> {

@@ -99,8 +99,8 @@ pub(super) fn run(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), Sto
                 return Err(StoreError::Moved(partition));
             }
             match rest {
-                0 if slot.is_some() || partition + 1 == store.count() => b"0".to_vec(),
-                0 => first_of(*slots_of(partition + 1, store.count()).start()).into_bytes(),
+                0 if slot.is_some() || partition.next().0 == store.count() => b"0".to_vec(),
+                0 => first_of(*slots_of(partition.next().0, store.count()).start()).into_bytes(),
                 _ => [b"0-{", tag, b"}-", rest.to_string().as_bytes()].concat(),
             }
         }

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_instance::base::inbox::Message;
 use tandem_instance::base::writes::Write;
+use tandem_proto::StoredDatabase;
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_store::hash::{SLICES, STRIPES};
 use tandem_store::{Database, Receipt, StoreError};
@@ -26,7 +27,7 @@ const MEMORY_PER_LOG_BYTE: u64 = 4;
 /// Empties these databases.
 pub(super) fn run(
     context: &mut Context<'_>,
-    numbers: &[u32],
+    numbers: &[StoredDatabase],
     reply: &mut Reply<'_>,
 ) -> Result<Flow, StoreError> {
     let server = context.server;

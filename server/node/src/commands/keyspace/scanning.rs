@@ -4,6 +4,7 @@ use crate::commands::long_read::Attempt;
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
 use tandem_merge::Kind;
+use tandem_proto::StoredDatabase;
 use tandem_proto::glob;
 use tandem_proto::number::{parse_cursor, parse_i64};
 use tandem_proto::reply::{NOT_INTEGER, Protocol, Reply, SYNTAX};
@@ -137,7 +138,7 @@ impl<'a> ScanRequest<'a> {
 pub(crate) fn scan<P>(
     server: &Server,
     args: &[&[u8]],
-    parts: impl Iterator<Item = (u32, P)>,
+    parts: impl Iterator<Item = (StoredDatabase, P)>,
     step: impl Fn(P, u64, usize, &mut dyn FnMut(&[u8], Kind)) -> Result<u64, StoreError>,
     reply: &mut Reply<'_>,
 ) -> Result<(), StoreError> {
@@ -147,11 +148,11 @@ pub(crate) fn scan<P>(
     let is_sharded = server.instance.shards.is_enabled();
     let (mut found, mut seen, mut next) = (FoundKeys::for_reply(reply), 0, 0);
     for (number, part) in parts {
-        if is_sharded && u64::from(number) < request.cursor >> PARTITION_SHIFT {
+        if is_sharded && u64::from(number.0) < request.cursor >> PARTITION_SHIFT {
             continue;
         }
         let first = if is_sharded {
-            u64::from(number) << PARTITION_SHIFT
+            u64::from(number.0) << PARTITION_SHIFT
         } else {
             0
         };

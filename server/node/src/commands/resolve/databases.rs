@@ -7,14 +7,17 @@ use std::sync::Arc;
 use tandem_execute::CopyRequest;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::{Code, Refusal};
+use tandem_proto::{Code, Refusal, StoredDatabase};
 use tandem_store::{Database, Store, StoreError};
 
 pub(crate) const OUT_OF_RANGE: Refusal = Refusal::fixed(Code::Err, "DB index is out of range");
 
 /// Returns a stored database, which is opened on first use.
 #[inline]
-pub(crate) fn database(server: &Server, stored: u32) -> Result<&Arc<Database>, StoreError> {
+pub(crate) fn database(
+    server: &Server,
+    stored: StoredDatabase,
+) -> Result<&Arc<Database>, StoreError> {
     let store = &server.instance.store;
     match store.get(stored) {
         Some(database) => Ok(database),
@@ -29,7 +32,11 @@ pub(crate) fn existing(server: &Server, index: i32) -> Option<u32> {
 }
 
 /// Returns the stored database that the argument of `SELECT` names.
-pub(crate) fn select(server: &Server, session: &Session, word: &[u8]) -> Result<u32, Refusal> {
+pub(crate) fn select(
+    server: &Server,
+    session: &Session,
+    word: &[u8],
+) -> Result<StoredDatabase, Refusal> {
     let index = parse_i64(word).ok_or(Refusal::NOT_INTEGER)?;
     let Ok(index) = i32::try_from(index) else {
         return Err(Refusal::err(format_args!(
@@ -43,14 +50,14 @@ pub(crate) fn select(server: &Server, session: &Session, word: &[u8]) -> Result<
 }
 
 /// Returns the stored databases that are open.
-pub(crate) fn all_opened(store: &Store) -> Vec<u32> {
+pub(crate) fn all_opened(store: &Store) -> Vec<StoredDatabase> {
     store.opened().map(|database| database.number).collect()
 }
 
 /// Returns the stored databases that have these numbers now; `None` if one of them does not exist.
 ///
 /// The only database of a shard consists of all that it has open, whether served or not.
-pub(crate) fn stored_of_numbers(store: &Store, numbers: &[u32]) -> Option<Vec<u32>> {
+pub(crate) fn stored_of_numbers(store: &Store, numbers: &[u32]) -> Option<Vec<StoredDatabase>> {
     let is_shard = store.is_partitioned();
     let count = if is_shard { 1 } else { store.count() };
     if numbers.iter().any(|number| *number >= count) {
@@ -68,7 +75,7 @@ pub(crate) fn stored_of_numbers(store: &Store, numbers: &[u32]) -> Option<Vec<u3
 pub(crate) struct Transfer<'q> {
     pub(crate) request: CopyRequest<'q>,
     /// Stored number of that database; `None` if it does not exist.
-    pub(crate) target: Option<u32>,
+    pub(crate) target: Option<StoredDatabase>,
 }
 
 impl<'q> Transfer<'q> {
@@ -97,7 +104,11 @@ pub(crate) fn open_parts<'s>(
 }
 
 /// Returns the stored databases that `FLUSHDB` or `FLUSHALL` empties.
-pub(crate) fn flushed_by(server: &Server, id: CommandId, selected: u32) -> Vec<u32> {
+pub(crate) fn flushed_by(
+    server: &Server,
+    id: CommandId,
+    selected: StoredDatabase,
+) -> Vec<StoredDatabase> {
     if id == CommandId::FlushDb || server.instance.shards.is_enabled() {
         return server.parts_of(selected).collect();
     }

@@ -94,7 +94,7 @@ pub(crate) fn check_flush(server: &Server) -> Result<(), Refusal> {
     }
     let layout = shards.layout().ok_or(NO_MAP)?;
     let own = layout.assignment.shard;
-    let mut entries = layout.assignment.map.numbered();
+    let mut entries = layout.entries();
     let is_moving = entries.any(|(number, entry)| {
         let is_behind = layout.owner(number) != entry.shard;
         entry.involves(own) && (entry.to.is_some() || is_behind)

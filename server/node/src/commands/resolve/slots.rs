@@ -14,7 +14,7 @@ use tandem_instance::identity::StoredRole;
 use tandem_proto::command::{CommandId, Group, Mode, Rules};
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{Shard, slot_of};
-use tandem_proto::{Address, Code, Refusal, Side};
+use tandem_proto::{Address, Code, Refusal, Side, StoredDatabase};
 use tandem_store::Place;
 use tandem_store::StoreError;
 
@@ -111,7 +111,10 @@ pub(super) fn route(context: &mut Context<'_>, request: Request<'_>) -> Result<(
                 return Err(NO_MAP.into());
             }
             // Some commands, such as `MEMORY STATS`, run in a database although they have no key.
-            session.database = server.parts_of(0).next().unwrap_or(0);
+            session.database = server
+                .parts_of(StoredDatabase(0))
+                .next()
+                .unwrap_or(StoredDatabase(0));
         }
         return Ok(());
     };
@@ -145,7 +148,7 @@ fn has_arrived(server: &Server, slot: u16, side: Side) -> Result<bool, Detour> {
     let partition = shards.partition_of(slot);
     let is_asked = server.arrivals.is_asked(partition);
     let layout = shards.layout().ok_or(NO_MAP)?;
-    let is_due = match layout.places[partition as usize] {
+    let is_due = match layout.places[partition.index()] {
         Place::Here { .. } => return Ok(true),
         Place::Arriving { .. } => is_asked,
         place => matches!(place, Place::Due { .. }),

@@ -6,7 +6,7 @@ use tandem_instance::Instance;
 use tandem_instance::base::machine::now;
 use tandem_merge::Stamp;
 use tandem_merge::stamp::ms_of;
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 
 /// Bounds of the margin for the skew of clocks, which is `member-absence-bound` otherwise.
 const MARGIN_MIN: Duration = Duration::from_secs(4);
@@ -28,7 +28,7 @@ impl Absence {
     /// Returns `None` if all members are present, or this instance does not write.
     pub(super) fn find(
         instance: &Instance,
-        database: u32,
+        database: StoredDatabase,
         members: &[ServerId],
         bound: Duration,
     ) -> Option<Self> {

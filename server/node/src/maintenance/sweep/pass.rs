@@ -13,7 +13,7 @@ use tandem_merge::history::Sweep;
 use tandem_merge::overruled::mark_as_sweep;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{EffectWriter, Object, Objects, Origin, Stamp};
-use tandem_proto::ServerId;
+use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::database::{Commit, Ended, Found, Garbage};
 use tandem_store::hash::{STRIPES, hash_key};
 use tandem_store::{Access, Database, StoreError};
@@ -33,7 +33,7 @@ pub struct SweepResult {
     /// Number of expired fields of hashes that were removed.
     pub expired_fields: u64,
     /// Databases in which other members need a heartbeat.
-    pub awaited: BTreeSet<u32>,
+    pub awaited: BTreeSet<StoredDatabase>,
     /// Whether any log was written.
     pub wrote: bool,
     /// Whether the time did not suffice for the keys on disk.
@@ -407,7 +407,7 @@ mod tests {
         let store = Store::open(root, 1, disk, engine, Options::default(), |_, _| {});
         let instance = Instance::new(store.unwrap(), Config::default(), machine, root).unwrap();
         instance.join_group(ServerId(1), &[]).unwrap();
-        let database = Arc::clone(instance.store.database(0).unwrap().unwrap());
+        let database = Arc::clone(instance.store.database(StoredDatabase(0)).unwrap().unwrap());
         let notifier = Notifier::new(Arc::default());
         let meta = instance.meta();
         let ended = Ended {

@@ -2,6 +2,7 @@
 
 use tandem_config::EventClasses;
 use tandem_merge::Kind;
+use tandem_proto::StoredDatabase;
 
 /// A kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,7 +49,7 @@ impl Event {
 /// An event on a specific key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyEvent<'k> {
-    pub database: u32,
+    pub database: StoredDatabase,
     pub event: Event,
     pub key: &'k [u8],
     /// The affected fields of a hash. They are collected only for the channels that name fields.
@@ -57,7 +58,7 @@ pub struct KeyEvent<'k> {
 
 impl<'k> KeyEvent<'k> {
     /// Creates an event without fields.
-    pub fn new(database: u32, event: Event, key: &'k [u8]) -> Self {
+    pub fn new(database: StoredDatabase, event: Event, key: &'k [u8]) -> Self {
         Self {
             database,
             event,

@@ -7,6 +7,7 @@ use tandem_config::EventClasses;
 use tandem_execute::{Change, event_of};
 use tandem_link::PreviousKinds;
 use tandem_merge::{CellId, Deadline, Effect, EffectReader, End, Kind, NEVER, RecordHeader, Stamp};
+use tandem_proto::StoredDatabase;
 use tandem_store::Database;
 
 /// Returns the effects of a record. An invalid record has none; the error is reported elsewhere.
@@ -38,7 +39,7 @@ pub(super) fn previous_kinds(database: &Database, record: &[u8], now: Stamp) -> 
 
 /// Returns the events of a record.
 pub(super) fn events<'r>(
-    database: u32,
+    database: StoredDatabase,
     record: &'r [u8],
     previous: &PreviousKinds,
     classes: EventClasses,

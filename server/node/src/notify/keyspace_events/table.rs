@@ -7,13 +7,14 @@ use std::collections::HashSet;
 use tandem_config::EventClasses;
 use tandem_execute::{CopyRequest, has_expiry_time};
 use tandem_merge::{Draft, Kind};
+use tandem_proto::StoredDatabase;
 use tandem_proto::command::{Access, CommandId, CommandSpec};
 use tandem_proto::number::parse_i64;
 
 /// A completed command.
 #[derive(Debug)]
 pub struct Ran<'a, 'k> {
-    pub database: u32,
+    pub database: StoredDatabase,
     pub spec: &'static CommandSpec,
     /// Arguments, including the command's name.
     pub args: &'a [&'k [u8]],
@@ -143,8 +144,8 @@ impl<'k> Ran<'_, 'k> {
 /// before and afterwards.
 pub fn transfer<'k>(
     request: &CopyRequest<'k>,
-    from: u32,
-    to: u32,
+    from: StoredDatabase,
+    to: StoredDatabase,
     kinds: [Option<Kind>; 2],
 ) -> Vec<KeyEvent<'k>> {
     let generic = |name| Event::new(EventClasses::GENERIC, name);

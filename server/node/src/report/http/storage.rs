@@ -139,7 +139,7 @@ fn conflicts(server: &Server, page: &mut Page<'_>) -> Result {
 fn databases(server: &Server, page: &mut Page<'_>) -> Result {
     let each = |value: Look| {
         let opened = server.instance.store.opened();
-        opened.map(move |database| ([("database", database.number)], value(database)))
+        opened.map(move |database| ([("database", database.number.0)], value(database)))
     };
     for (name, help, value) in DATABASE_GAUGES {
         page.gauges(name, help, each(value))?;
@@ -153,7 +153,7 @@ fn databases(server: &Server, page: &mut Page<'_>) -> Result {
 fn compaction(server: &Server, page: &mut Page<'_>) -> Result {
     let databases = server.instance.store.opened();
     let reports: Vec<_> = databases
-        .map(|it| ([("database", it.number)], it.compaction_report()))
+        .map(|it| ([("database", it.number.0)], it.compaction_report()))
         .collect();
     page.gauges(
         "tandem_tables",
@@ -202,7 +202,12 @@ fn delays(server: &Server, page: &mut Page<'_>) -> Result {
     page.gauges(
         "tandem_expiry_lag_seconds",
         "How far the removal of expired keys is behind.",
-        databases.map(|it| ([("database", it.number)], it.expiry_lag(now).as_secs_f64())),
+        databases.map(|it| {
+            (
+                [("database", it.number.0)],
+                it.expiry_lag(now).as_secs_f64(),
+            )
+        }),
     )
 }
 

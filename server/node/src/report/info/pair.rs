@@ -2,6 +2,7 @@
 
 use super::text::{field, line};
 use crate::state::server::Server;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::{LinkKind, LinkState};
 
 /// Whether there is exactly one other master.
@@ -49,7 +50,7 @@ pub(super) fn about(server: &Server, out: &mut String) {
         field(out, "double_master_server_id", peer.server_id);
     }
     // The position in the peer's log, converted to files of the configured size.
-    let received = links.map_or(0, |links| links.received_lsn(0).0);
+    let received = links.map_or(0, |links| links.received_lsn(StoredDatabase(0)).0);
     let size = server.instance.config.read().binlog_file_size.max(1);
     let text = format!("filenum {} offset {}", received / size, received % size);
     line(out, &format!("double_master_recv_info: {text}"));

@@ -14,7 +14,7 @@ use tandem_instance::base::writes::Writes;
 use tandem_instance::patience::Stake;
 use tandem_link::tenure::Doubt;
 use tandem_proto::command::Named;
-use tandem_proto::{Refusal, Side};
+use tandem_proto::{Refusal, Side, StoredDatabase};
 use tandem_store::Lsn;
 
 /// The way in which a client has arrived, and where its commands go in a sharded cluster.
@@ -126,7 +126,7 @@ pub struct Transaction {
 }
 
 /// The keys that are watched by `WATCH`, with the number of their database.
-pub type Watches = BTreeMap<(u32, Vec<u8>), Watched>;
+pub type Watches = BTreeMap<(StoredDatabase, Vec<u8>), Watched>;
 
 /// State of a watched key.
 #[derive(Debug)]

@@ -4,8 +4,8 @@ use super::{SLOW, fill, loaded, slowly, took};
 use crate::support::{Node, Setup, TIMEOUT, converged, listen, until};
 use std::net::Ipv4Addr;
 use tandem_config::LINK_PORT_OFFSET;
-use tandem_proto::Epoch;
 use tandem_proto::status::LinkState::{Connecting, FullResync, LostPlace, Streaming};
+use tandem_proto::{Epoch, StoredDatabase};
 use tandem_store::tree::{Engine, Tree};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
@@ -194,7 +194,10 @@ async fn cut_in_the_middle(listener: &TcpListener, port: u16, receiver: &Node) {
     let cut = timeout(TIMEOUT, relay(listener, port, 400_000)).await;
     cut.expect("the transfer is cut");
     let paused = &receiver.links.endpoint().paused;
-    until("the resync is paused", || paused.moved_ms(0).is_some()).await;
+    until("the resync is paused", || {
+        paused.moved_ms(StoredDatabase(0)).is_some()
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -11,7 +11,7 @@ use tandem_link::{
     SourceSession, Version, Welcome,
 };
 use tandem_proto::status::LinkKind;
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_sim::scan::scan_inline;
 use tandem_store::database::Retention;
 use tandem_store::{Lsn, Store};
@@ -262,7 +262,7 @@ async fn a_session_for_one_database_compares_only_if_that_one_has_data() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = loaded(directory.path(), 1).await;
     let store = &node.instance.store;
-    assert!(has_objects_to_compare(store, Some(0)));
+    assert!(has_objects_to_compare(store, Some(StoredDatabase(0))));
     let empty = node.database(1);
     assert!(!has_objects_to_compare(store, Some(empty.number)));
 }

@@ -4,7 +4,7 @@ use crate::support::{Node, Setup, TIMEOUT, let_in, listen, read_message, until};
 use tandem_link::message::WelcomeDatabase;
 use tandem_link::{FullMode, Message, Verdict, Welcome};
 use tandem_merge::{History, Origins, SparseVector, VersionVector};
-use tandem_proto::Epoch;
+use tandem_proto::{Epoch, StoredDatabase};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -25,7 +25,7 @@ async fn answer_hello(listener: &TcpListener, mode: FullMode, messages: Vec<u8>)
         epoch: hello.epoch,
         port: 1,
         databases: vec![WelcomeDatabase {
-            number: 0,
+            number: StoredDatabase(0),
             origins: Origins::default(),
             vv: VersionVector::new(),
             verdict: Verdict::Full(mode),
@@ -46,7 +46,7 @@ fn full_begin(mode: FullMode) -> Vec<u8> {
     History::new().encode(&mut history);
     let mut bytes = Vec::new();
     Message::FullBegin {
-        database: 0,
+        database: StoredDatabase(0),
         mode,
         bytes: 0,
         history: &history,
@@ -81,7 +81,7 @@ async fn another_mode_than_agreed_is_refused() {
 async fn an_end_without_the_scan_is_refused() {
     let mut messages = full_begin(FullMode::Replace);
     Message::FullEnd {
-        database: 0,
+        database: StoredDatabase(0),
         vv: SparseVector::default(),
     }
     .encode(&mut messages);
@@ -92,7 +92,7 @@ async fn an_end_without_the_scan_is_refused() {
 async fn a_slice_before_the_start_of_the_resync_is_refused() {
     let mut messages = Vec::new();
     Message::FullSlice {
-        database: 0,
+        database: StoredDatabase(0),
         first: 0,
         last: u64::MAX,
         vv: SparseVector::default(),

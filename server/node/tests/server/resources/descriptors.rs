@@ -3,6 +3,7 @@
 use crate::support::{Site, bulk, simple, until};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::fs::File;
+use tandem_proto::StoredDatabase;
 use tandem_support::child::isolated;
 
 fn set_soft_limit(count: u64) {
@@ -34,7 +35,9 @@ fn the_log_resumes_when_descriptors_are_free_and_loses_nothing() {
                     });
                 }
             });
-            until("the log needs a file", || site.database(0).log.is_full());
+            until("the log needs a file", || {
+                site.database(StoredDatabase(0)).log.is_full()
+            });
             other.fails_saying(&["SET", "k", "refused"], "no file descriptor is free");
             assert_eq!(other.call(&["GET", "k"]), bulk("v"));
             set_soft_limit(400);

@@ -2,6 +2,7 @@
 
 use super::counting::Account;
 use crate::support::{Client, Site, until};
+use tandem_proto::StoredDatabase;
 use tandem_proto::value::Value;
 use tandem_store::hash::{hash_key, stripe_of};
 use tandem_support::child::isolated;
@@ -93,7 +94,7 @@ fn effects_on_a_copy_are_void_after_any_change_of_a_key() {
     ] {
         client.ok(&["JSON.SET", "k", "$", "{}"]);
         client.call_line("EXPIRE k 1000");
-        let database = site.database(0);
+        let database = site.database(StoredDatabase(0));
         let locked = database.lock_keys(keys.into_iter(), 0).unwrap();
         let version = locked.detach(&keys).unwrap().read(|_| {}).unwrap();
         client.call_line(line);
@@ -109,7 +110,7 @@ fn a_long_write_leaves_its_thread_to_other_clients() {
     let mut other = site.client();
     let text = document(300 << 10);
     other.ok(&["SET", "other", "1"]);
-    let database = site.database(0);
+    let database = site.database(StoredDatabase(0));
     // The lock makes the command last for as long as the test needs.
     let locked = database.lock_one(b"k", 0).unwrap();
     writer.ask(&["JSON.SET", "k", "$", &text]);
@@ -132,7 +133,7 @@ fn long_commands_on_several_keys_leave_their_thread_to_other_clients() {
     keys.sort_by_key(|key| stripe_of(hash_key(key.as_bytes())));
     let [small, large] = keys;
     other.ok(&["SET", "other", "1"]);
-    let database = site.database(0);
+    let database = site.database(StoredDatabase(0));
     let mut run_beside_other = |args: &[&str]| {
         let locked = database.lock_one(small.as_bytes(), 0).unwrap();
         client.ask(args);

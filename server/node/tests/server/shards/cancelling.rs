@@ -3,8 +3,8 @@
 use super::moves::with_replica;
 use super::{Cluster, key_of, words};
 use crate::support::{Site, until};
-use tandem_proto::ShardId;
 use tandem_proto::shards::{ArrivalPhase, Partition};
+use tandem_proto::{ShardId, StoredDatabase};
 use tandem_store::Lsn;
 
 #[test]
@@ -16,7 +16,7 @@ fn a_cancelled_move_leaves_no_copy_and_can_be_ordered_again() {
     replica.end();
     cluster.order(0, ShardId(1));
     until("it has a copy", || {
-        new.database(0).last_record() > Lsn::ZERO
+        new.database(StoredDatabase(0)).last_record() > Lsn::ZERO
     });
     cluster.map.partitions[0].is_cancelled = true;
     cluster.publish();
@@ -35,7 +35,8 @@ fn a_cancelled_move_leaves_no_copy_and_can_be_ordered_again() {
     cluster.publish();
     old.client().ok(&["SET", &key_of(0), "after"]);
     until("the copies are gone", || {
-        cluster.status(ShardId(1)).leftovers.is_empty() && new.database(0).cells.keys() == 0
+        cluster.status(ShardId(1)).leftovers.is_empty()
+            && new.database(StoredDatabase(0)).cells.keys() == 0
     });
     cluster.order(0, ShardId(1));
     let cancelled = ["TANDEM", "SHARDS", "SIZE", "test", "0", "1"];

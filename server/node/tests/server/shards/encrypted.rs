@@ -4,9 +4,9 @@ use super::duplication::{KEY, await_value, dialled, for_all};
 use super::{Cluster, PARTITIONS, address, key_of, words};
 use crate::encrypted::Certificates;
 use crate::support::{Site, until};
-use tandem_proto::ShardId;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{ArrivalPhase, Assignment, Map, Partition, Shard, ShardStatus};
+use tandem_proto::{ShardId, StoredDatabase};
 
 fn start(certificates: &Certificates, server_id: &str, primary: Option<&Site>) -> Site {
     let mut site = Site::prepare(&words(server_id));
@@ -72,7 +72,7 @@ fn a_partition_moves_and_is_duplicated_between_shards_that_speak_only_tls() {
     );
     assert_eq!(call(&certificates, &new, &["GET", &key]), value);
     until("only the new shard has the key", || {
-        [&old, &replica].map(|site| site.database(0).cells.keys()) == [0, 1]
+        [&old, &replica].map(|site| site.database(StoredDatabase(0)).cells.keys()) == [0, 1]
     });
 
     let (west, port) = dialled("11");

@@ -9,9 +9,9 @@ use group::{Group, Kind};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use tandem_link::shards::Marks;
-use tandem_proto::ShardId;
 use tandem_proto::shards::{ArrivalPhase, Partition};
 use tandem_proto::value::Value;
+use tandem_proto::{ShardId, StoredDatabase};
 use tandem_sim::disk::Crash;
 use tandem_support::client::Client;
 use writers::{Writers, members};
@@ -103,7 +103,7 @@ impl World {
                 self.cluster.order(0, to);
                 let intent = Marks::of("test").intent(self.entry().moves + 1, to);
                 for host in &old.hosts[1..] {
-                    let database = host.site.database(0);
+                    let database = host.site.database(StoredDatabase(0));
                     until("the replica has Intent", || {
                         intent.is_in(&database.commit().history)
                     });
@@ -210,7 +210,7 @@ impl Drop for World {
 
 /// Asserts that no master's record follows its `Closed` mark in an instance's copy of the partition.
 fn assert_ends_with_marks(site: &Site, number: u32) {
-    let (database, marks) = (site.database(0), Marks::of("test"));
+    let (database, marks) = (site.database(StoredDatabase(0)), Marks::of("test"));
     let history = database.commit().history.clone();
     for server_id in marks.former_masters(&history) {
         if let Some(mark) = marks.closed(number, server_id).record_in(&history) {
@@ -313,13 +313,13 @@ fn no_record_follows_the_closed_mark() {
     world.cluster.order(0, ShardId(1));
     world.cluster.await_phase(0, ArrivalPhase::Complete);
     let records = |site: &Site| {
-        let database = site.database(0);
+        let database = site.database(StoredDatabase(0));
         let commit = database.commit();
         commit.history.vv.rows().map(|(_, it)| it.high).sum::<u64>()
     };
     let closed = records(world.group(ShardId(0)).primary());
     let assert_closed = |site: &Site| {
-        let database = site.database(0);
+        let database = site.database(StoredDatabase(0));
         assert!(database.append_heartbeat(0, false, &[]).is_err());
         database.checkpoint().unwrap();
         assert_ends_with_marks(site, 1);

@@ -4,8 +4,8 @@ use super::moves::with_replica;
 use super::{Cluster, key_of, keys_of, words};
 use crate::gate::Gate;
 use crate::support::{Site, until, wait_for_replica};
-use tandem_proto::ShardId;
 use tandem_proto::shards::ArrivalPhase;
+use tandem_proto::{ShardId, StoredDatabase};
 use tandem_store::Lsn;
 use tandem_store::resync::SPARE_BYTES;
 
@@ -101,7 +101,7 @@ fn a_partition_stays_until_the_new_shard_has_room_for_it() {
         assert_eq!(arrival.phase, ArrivalPhase::Copying);
         arrival.reason.ends_with("enlarge its volumes")
     });
-    assert_eq!(new.database(0).last_record(), Lsn::ZERO);
+    assert_eq!(new.database(StoredDatabase(0)).last_record(), Lsn::ZERO);
     client.ok(&["SET", &key_of(0), "meanwhile"]);
 
     gate.report_free(SPARE_BYTES + (8 << 20));
@@ -155,7 +155,7 @@ fn a_partition_stays_while_it_would_exceed_maxdata_or_the_volume_of_a_replica() 
     waits_for("raise `maxdata`");
     old.client().ok(&["CONFIG", "SET", "maxdata", "8mb"]);
     waits_for(&format!(":{} in the new shard needs", replica.port));
-    assert_eq!(new.database(0).last_record(), Lsn::ZERO);
+    assert_eq!(new.database(StoredDatabase(0)).last_record(), Lsn::ZERO);
     gate.report_free(SPARE_BYTES + (64 << 20));
     cluster.complete(0);
 }

@@ -7,10 +7,10 @@ use crate::support::{Site, converged, pair, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tandem_link::quorum::LEASE_MS;
-use tandem_proto::ShardId;
 use tandem_proto::shards::{ArrivalPhase, Partition};
 use tandem_proto::status::LinkState;
 use tandem_proto::value::Value;
+use tandem_proto::{ShardId, StoredDatabase};
 use tandem_support::stop::Stop;
 
 pub(super) fn with_replica(server_id: &str) -> [Site; 2] {
@@ -35,7 +35,7 @@ fn outgrow_log(site: &Site, partition: u32) {
     for key in keys_of(partition).skip(1).take(100) {
         client.ok(&["SET", &key, &value]);
     }
-    let database = site.database(partition);
+    let database = site.database(StoredDatabase(partition));
     until("the log is purged", || {
         database.checkpoint().expect("a checkpoint");
         database
@@ -96,9 +96,9 @@ fn travel(home: &[Site], away: &[Site]) {
     }
     for site in away {
         until("the log of the old copy is gone", || {
-            site.database(0).log.bytes() < 4096
+            site.database(StoredDatabase(0)).log.bytes() < 4096
         });
-        assert_eq!(site.database(0).cells.keys(), 0);
+        assert_eq!(site.database(StoredDatabase(0)).cells.keys(), 0);
     }
 }
 
@@ -210,11 +210,13 @@ fn a_voter_that_has_missed_a_move_drops_its_copy_and_votes_again() {
     cluster.map.partitions[0] = Partition::new(ShardId(1), 1, None);
     cluster.publish();
     until("the primary's copy is gone", || {
-        primary.database(0).cells.keys() == 0
+        primary.database(StoredDatabase(0)).cells.keys() == 0
     });
     assert!(cluster.status(ShardId(0)).leftovers.contains(&0));
     third.begin();
-    until("its copy is gone", || third.database(0).cells.keys() == 0);
+    until("its copy is gone", || {
+        third.database(StoredDatabase(0)).cells.keys() == 0
+    });
     drop(second);
     until("it votes", || {
         primary.client().call(&["SET", &key_of(2), "1"]).as_str() == Some("OK")

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::Message;
 use tandem_merge::{DecodeError, Stamp};
+use tandem_proto::StoredDatabase;
 use tandem_store::resync::audit::{
     self, Answer, AuditError, Cursor, Held, Outcome, Question, Step,
 };
@@ -75,14 +76,14 @@ pub(super) async fn compare(
 /// Answers the source's questions, each with the number of its database, until the link ends.
 pub(crate) async fn answer_questions(
     shared: &Shared,
-    mut questions: mpsc::Receiver<(u32, Vec<u8>)>,
+    mut questions: mpsc::Receiver<(StoredDatabase, Vec<u8>)>,
     outgoing: &mpsc::UnboundedSender<Vec<u8>>,
 ) {
     while let Some((number, question)) = questions.recv().await {
         let answered = answer_one(shared, number, &question).await;
         let answer = answered.unwrap_or_else(|error| {
             let error = &error as &dyn std::error::Error;
-            tracing::debug!(database = number, error, "audit declined");
+            tracing::debug!(database = number.0, error, "audit declined");
             Vec::new()
         });
         let mut frame = Vec::new();
@@ -91,7 +92,11 @@ pub(crate) async fn answer_questions(
     }
 }
 
-async fn answer_one(shared: &Shared, number: u32, question: &[u8]) -> Result<Vec<u8>, StepError> {
+async fn answer_one(
+    shared: &Shared,
+    number: StoredDatabase,
+    question: &[u8],
+) -> Result<Vec<u8>, StepError> {
     let question = Question::decode(question)?;
     let database = shared.instance.store.get(number).cloned();
     let database = database.ok_or(AuditError::Lagging)?;

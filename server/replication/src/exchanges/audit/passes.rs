@@ -10,6 +10,7 @@ use std::time::Duration;
 use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::{uptime_ms, wall_ms};
 use tandem_link::{Verdict, Welcome};
+use tandem_proto::StoredDatabase;
 use tandem_store::Database;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -74,7 +75,7 @@ fn rate_of(shared: &Shared) -> u64 {
 }
 
 /// Returns the first database from this number on that has records and is served here.
-fn next_database(shared: &Shared, from: u32) -> Option<Arc<Database>> {
+fn next_database(shared: &Shared, from: StoredDatabase) -> Option<Arc<Database>> {
     let opened = shared.instance.store.opened();
     let mut served = opened.filter(|it| it.number >= from && it.place().is_served());
     served

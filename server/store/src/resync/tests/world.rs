@@ -18,7 +18,7 @@ use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
     Draft, History, Kind, NEVER, Number, Objects, Origin, Patch, Side, VersionVector,
 };
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tempfile::TempDir;
 
 type Action = Box<dyn FnOnce() + Send>;
@@ -122,7 +122,7 @@ fn open_on(directory: &Path, disk: &Arc<dyn Disk>) -> Result<Arc<Database>, Stor
         ..Options::default()
     };
     let engine = Engine::new(4 << 20, 64);
-    Ok(Database::open(0, directory, disk, &engine, options)?.0)
+    Ok(Database::open(StoredDatabase(0), directory, disk, &engine, options)?.0)
 }
 
 /// A database with its directory, clock and random generator.

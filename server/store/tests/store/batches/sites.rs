@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, History, Kind, NEVER, Number, Objects, Origin, Side};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_sim::disk::SimDisk;
 use tandem_store::conflicts::ConflictJournal;
 use tandem_store::database::{Applied, Batch, OriginMap};
@@ -56,7 +56,7 @@ impl Site {
             conflicts: Arc::clone(&journal),
             ..Options::default()
         };
-        let opened = Database::open(0, Path::new("db0"), &disk, &engine, options);
+        let opened = Database::open(StoredDatabase(0), Path::new("db0"), &disk, &engine, options);
         Self {
             database: opened.unwrap().0,
             disk,

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tandem_merge::NEVER;
+use tandem_proto::StoredDatabase;
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::tree::Engine;
@@ -22,8 +23,14 @@ fn with_segments(count: usize) -> (TempDir, Arc<Database>) {
         segment_bytes: 1,
         ..Options::default()
     };
-    let (database, _) =
-        Database::open(0, directory.path(), &disk, &Engine::memory(), options).unwrap();
+    let (database, _) = Database::open(
+        StoredDatabase(0),
+        directory.path(),
+        &disk,
+        &Engine::memory(),
+        options,
+    )
+    .unwrap();
     database.begin_origin(life(1));
     while database.log.segments().len() < count {
         let written = write_at(&database, b"key", 1_000, |draft| {

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::{NEVER, Objects, Origin};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_store::database::{OpenReport, Repair, Retention};
 use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::tree::Engine;
@@ -22,7 +22,13 @@ fn open(directory: &Path, repair: Repair) -> Opened {
         repair,
         ..Options::default()
     };
-    Database::open(0, directory, &disk, &Engine::new(1 << 20, 64), options)
+    Database::open(
+        StoredDatabase(0),
+        directory,
+        &disk,
+        &Engine::new(1 << 20, 64),
+        options,
+    )
 }
 
 fn begin_origin(database: &Database, incarnation: u64) {

@@ -4,6 +4,7 @@ use super::site::{DIRECTORY, Site, segment};
 use std::path::Path;
 use std::sync::Arc;
 use tandem_merge::OriginIndex;
+use tandem_proto::StoredDatabase;
 use tandem_sim::disk::Crash;
 use tandem_store::database::{OriginMap, Repair, Retention};
 use tandem_store::disk::Disk;
@@ -271,8 +272,14 @@ fn records_of_unknown_origins_are_not_served_to_readers_that_start_after_the_dam
         repair: Repair::Fill,
         ..Options::default()
     };
-    let (database, report) =
-        Database::open(0, directory, &disk, &Engine::memory(), options).unwrap();
+    let (database, report) = Database::open(
+        StoredDatabase(0),
+        directory,
+        &disk,
+        &Engine::memory(),
+        options,
+    )
+    .unwrap();
     let last = report.corruptions.last().map(|one| one.damage);
     assert_eq!(last, Some(Damage::Unannounced));
     assert!(database.serve_from() >= head);

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, NEVER, Objects, Origin, Row};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_store::database::OpenReport;
 use tandem_store::disk::Disk;
@@ -64,8 +64,14 @@ impl Site {
             segment_bytes,
             ..Options::default()
         };
-        let (database, report) =
-            Database::open(0, Path::new(DIRECTORY), &shared, &engine, options).unwrap();
+        let (database, report) = Database::open(
+            StoredDatabase(0),
+            Path::new(DIRECTORY),
+            &shared,
+            &engine,
+            options,
+        )
+        .unwrap();
         Self {
             disk,
             engine,
