@@ -16,6 +16,7 @@ use tandem_store::database::ScrubStage;
 use tandem_store::disk::RealDisk;
 
 use crate::state::server::Server;
+use tandem_instance::Instance;
 use tandem_instance::base::background::{Task, Work};
 use tandem_instance::base::machine::wall_ms;
 use tandem_store::hold::RunningStep;
@@ -81,10 +82,7 @@ pub(crate) fn run(server: &Server) {
     let mut progress = stored.unwrap_or(Progress::Pass(Pass::default()));
     while server.upkeep.sleep(pause) {
         pause = PAUSE;
-        if let Err(error) = server.instance.mend_files() {
-            let error = &error as &dyn std::error::Error;
-            tracing::debug!(error, "failed to write a damaged file again");
-        }
+        mend_small_files(&server.instance);
         let rate = scrubber.rate();
         progress = match progress {
             _ if rate == 0 => continue,
@@ -93,6 +91,14 @@ pub(crate) fn run(server: &Server) {
             Progress::Pass(pass) => scrubber.resume(pass),
         };
         scrubber.store(progress);
+    }
+}
+
+/// Writes the identity and the promises again if a copy of them is damaged.
+pub(crate) fn mend_small_files(instance: &Instance) {
+    if let Err(error) = instance.mend_files() {
+        let error = &error as &dyn std::error::Error;
+        tracing::debug!(error, "failed to write a damaged file again");
     }
 }
 

@@ -371,6 +371,8 @@ fn serve(
     let acceptor = listen(&server)?;
     instance.routing.port.get_or_init(|| acceptor.rw_port());
     instance.refresh_catalog()?;
+    // The last intact copy must not wait for the scrub.
+    scrub::mend_small_files(instance);
     let returning = Returning::new(&server)?;
     boot::take_role(instance, &runtime)?;
     let elector = start_links(&server, &link_addresses)?;
