@@ -78,6 +78,7 @@ impl Caller {
     }
 
     /// Sets the size of the largest accepted reply.
+    #[must_use]
     pub fn with_reply_bytes_max(mut self, bytes: usize) -> Self {
         self.reply_bytes_max = bytes;
         self

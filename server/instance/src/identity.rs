@@ -74,10 +74,6 @@ pub enum Filling {
 }
 
 impl Filling {
-    #[expect(
-        clippy::trivially_copy_pass_by_ref,
-        reason = "serde passes a reference"
-    )]
     pub fn is_over(&self) -> bool {
         *self == Self::Over
     }

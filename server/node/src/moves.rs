@@ -72,7 +72,7 @@ pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
 async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
     let instance = &shared.instance;
     assert!(instance.shards.is_enabled(), "only a shard has moves");
-    let mut pulls = Tasks::new();
+    let mut pulls = Tasks::default();
     loop {
         let round = || {
             // A partition that arrives may be open or closed by a duplication, depending on its contents.

@@ -17,11 +17,13 @@ pub fn boxed(
 /// One task per key. Dropping the set aborts them.
 pub struct Tasks<K>(BTreeMap<K, JoinSet<()>>);
 
-impl<K: Ord + Clone> Tasks<K> {
-    pub fn new() -> Self {
+impl<K> Default for Tasks<K> {
+    fn default() -> Self {
         Self(BTreeMap::new())
     }
+}
 
+impl<K: Ord + Clone> Tasks<K> {
     /// Starts the tasks of new keys, and aborts those of keys that are not wanted any more.
     pub fn follow<F>(&mut self, wanted: impl IntoIterator<Item = K>, start: impl Fn(K) -> F)
     where

@@ -76,7 +76,7 @@ fn hear(server: &Server, announcement: &Announcement) {
 pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>) {
     let instance = &server.instance;
     let latest = watch::Sender::new(Announcement::default());
-    let mut tasks = Tasks::new();
+    let mut tasks = Tasks::default();
     loop {
         let generation = instance.generation();
         let mut recipients = Vec::new();

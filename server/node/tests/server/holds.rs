@@ -109,9 +109,9 @@ fn progress(site: &Site, task: &str, field: &str) -> u64 {
     let line = text
         .lines()
         .find_map(|it| it.strip_prefix(&format!("{task}:")));
-    let mut fields = line.unwrap().split(',');
+    let mut fields = line.expect("the task").split(',');
     let value = fields.find_map(|it| it.strip_prefix(&format!("{field}=")));
-    value.unwrap().parse().unwrap()
+    value.expect("the field").parse().expect("a number")
 }
 
 #[test]

@@ -7,7 +7,8 @@ use crate::support::{Client, Site, free_port, until};
 fn admin_commands(site: &Site) -> u64 {
     let stats = site.client().info("commandstats", "cmdstat_tandem");
     stats.map_or(0, |it| {
-        it.split(['=', ',']).nth(1).unwrap().parse().unwrap()
+        let calls = it.split(['=', ',']).nth(1).expect("a count");
+        calls.parse().expect("a number")
     })
 }
 

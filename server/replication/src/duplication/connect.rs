@@ -129,7 +129,7 @@ async fn dial(gateway: &Arc<Gateway>, remote: &str) -> Result<()> {
 }
 
 async fn dial_flows(gateway: &Arc<Gateway>, address: &(String, u16), ends: &Ends) -> Result<()> {
-    let (mut plan, mut tasks) = (gateway.plan.subscribe(), Tasks::new());
+    let (mut plan, mut tasks) = (gateway.plan.subscribe(), Tasks::default());
     let turns = Arc::new(Semaphore::new(OPENING_MAX));
     loop {
         let mut flows = plan.borrow_and_update().flows.clone();

@@ -33,8 +33,9 @@ pub fn start(links: &Links) -> Arc<Gateway> {
 
 async fn supervise(gateway: Arc<Gateway>) {
     let (shared, catalog) = (&gateway.shared, &gateway.shared.instance.catalog);
-    let (mut listeners, mut diallers, mut briefers) = (Tasks::new(), Tasks::new(), Tasks::new());
-    let mut forwarders = Tasks::new();
+    let (mut listeners, mut diallers, mut briefers) =
+        (Tasks::default(), Tasks::default(), Tasks::default());
+    let mut forwarders = Tasks::default();
     let mut confirmed = Instant::now();
     loop {
         let begun = Instant::now();

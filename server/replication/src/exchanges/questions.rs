@@ -1,17 +1,16 @@
 //! The receiver's side of the question how current its source is. [`tandem_link::freshness`] describes the exchange.
 
+use super::earlier::estimate;
 use crate::state::reports::encode_standing;
 use crate::state::shared::Shared;
-use crate::state::upstream::{Answers, Upstream};
+use crate::state::upstream::Upstream;
 use std::convert::Infallible;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_link::Message;
 use tandem_link::freshness::{QUESTION_PERIOD_MS, Report, Standing};
 use tandem_link::message::FRESHNESS_WANTED;
-use tandem_proto::status::LinkState;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -67,21 +66,4 @@ pub(crate) fn note_report(shared: &Shared, upstream: &Upstream, mut report: Repo
     if report.is_serving {
         answers.current_ms = answers.held_ms;
     }
-}
-
-/// Stands in for the reports of an earlier release. Records in the buffers of the network go unnoticed.
-fn estimate(shared: &Shared, upstream: &Upstream) {
-    let freshness = &shared.instance.freshness;
-    freshness.with_table(|it| it.note_unreported(now()));
-    let status = upstream.status();
-    if status.state != LinkState::Streaming || status.lag_records > 0 {
-        return;
-    }
-    let heard_ms = upstream.last_received_ms.load(Ordering::Relaxed);
-    freshness.with_table(|it| it.note_held(upstream.scope, status.server_id, heard_ms));
-    *upstream.answers.lock() = Answers {
-        standing: None,
-        held_ms: None,
-        current_ms: Some(heard_ms),
-    };
 }

@@ -7,6 +7,7 @@
 //! The applier thread of a replica also [runs the reader and the writer](crate::transport::shortcut) while it keeps up.
 
 use super::apply::{Applier, ApplyError, withheld_by};
+use super::earlier::tell_upgrade;
 use super::read_write::Transport;
 use crate::exchanges::audit::answer_questions;
 use crate::exchanges::overruled::{self, Exchange};
@@ -16,7 +17,7 @@ use crate::handshake::messages::{Adoption, Agreed, hello};
 use crate::handshake::rivals;
 use crate::peers::call_transport::{card_only, send_over};
 use crate::state::refill::Refill;
-use crate::state::shared::{PING_PERIOD, Settings, Shared};
+use crate::state::shared::{Settings, Shared};
 use crate::state::upstream::Upstream;
 use crate::transport::queue::{QUEUE_FRAMES, Queue, TransportError};
 use crate::transport::shared_socket::{SharedSocket, SharedStream};
@@ -27,7 +28,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::LINK_PORT_OFFSET;
-use tandem_instance::base::machine::{now, uptime_ms};
+use tandem_instance::base::machine::now;
 use tandem_instance::base::threads::applying_threads;
 use tandem_instance::identity::{StoredRole, Target};
 use tandem_instance::socket;
@@ -470,23 +471,6 @@ async fn exchange_hello(
         welcome,
         adoption,
     })
-}
-
-/// Counts a source of an earlier release as a sign of an upgrade, and tells the source about one.
-async fn tell_upgrade(
-    shared: &Shared,
-    version: Version,
-    outgoing: &mpsc::UnboundedSender<Vec<u8>>,
-) {
-    loop {
-        shared.upgrade.meet(version, uptime_ms());
-        let mut bytes = Vec::new();
-        shared.upgrade.tell(uptime_ms(), &mut bytes);
-        if !bytes.is_empty() && outgoing.send(bytes).is_err() {
-            return;
-        }
-        sleep(PING_PERIOD).await;
-    }
 }
 
 /// Acknowledges durable records, syncs old ones, and sends pings.
