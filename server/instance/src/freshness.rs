@@ -1,7 +1,7 @@
 //! How current this instance is, shared between threads. [`tandem_link::freshness`] has the rules.
 
 use crate::base::machine::now;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use tandem_link::freshness::{Evidence, Return, Standing, Table, Wait};
 use tandem_lock::Mutex;
 
@@ -30,6 +30,8 @@ pub struct Freshness {
     state: Mutex<State>,
     /// A [`Service`], which every command reads.
     service: AtomicU8,
+    /// Whether that was decided before the instance had its role and its members, and so knew of no other site.
+    is_provisional: AtomicBool,
 }
 
 impl Default for Freshness {
@@ -43,6 +45,7 @@ impl Default for Freshness {
         Self {
             state: Mutex::new(state),
             service: AtomicU8::new(Service::Open as u8),
+            is_provisional: AtomicBool::new(false),
         }
     }
 }
@@ -54,7 +57,12 @@ impl Freshness {
     }
 
     #[inline]
-    pub fn service(&self) -> Service {
+    pub(crate) fn is_provisional(&self) -> bool {
+        self.is_provisional.load(Ordering::Acquire)
+    }
+
+    #[inline]
+    pub(crate) fn service(&self) -> Service {
         match self.service.load(Ordering::Acquire) {
             0 => Service::Open,
             1 => Service::Delayed,
@@ -62,11 +70,12 @@ impl Freshness {
         }
     }
 
-    /// Returns the previous value.
-    pub fn set_service(&self, service: Service) -> Service {
-        let before = self.service();
-        self.service.store(service as u8, Ordering::Release);
-        before
+    /// Stores the result of a review. Returns whether it differs from the last one.
+    pub fn set_service(&self, service: Service, is_provisional: bool) -> bool {
+        let before = self.service.swap(service as u8, Ordering::AcqRel);
+        // This comes second, so that no reader takes the provisional service for the final one.
+        let was_provisional = self.is_provisional.swap(is_provisional, Ordering::AcqRel);
+        before != service as u8 || was_provisional != is_provisional
     }
 
     /// Returns what the instance waits for before it serves clients.

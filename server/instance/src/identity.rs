@@ -170,6 +170,12 @@ pub struct Meta {
 }
 
 impl Meta {
+    /// Whether it has a role, and knows its members. An operator can promote an instance before it lists them.
+    pub fn is_introduced(&self) -> bool {
+        let awaits_members = !self.filling.is_over() && self.members.is_empty();
+        self.role != StoredRole::Waiting && !awaits_members
+    }
+
     /// Asserts the invariants of a change, before it is stored.
     pub(crate) fn assert_valid_after(&self, before: &Self) {
         assert_eq!(

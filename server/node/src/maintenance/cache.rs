@@ -292,7 +292,7 @@ impl<'s> Cache<'s> {
         server.accepts_writes().is_ok()
             && self.behind_since.is_none()
             && server.paused().is_none()
-            && instance.freshness.service() == Service::Open
+            && instance.service() == Service::Open
             && instance.gate() == Gate::Open
             && !instance.tenure.has_lapsed(uptime_ms())
     }

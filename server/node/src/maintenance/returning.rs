@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_instance::Instance;
 use tandem_instance::freshness::Service;
-use tandem_instance::identity::{Filling, StoredRole};
+use tandem_instance::identity::Filling;
 use tandem_link::freshness::{CURRENT_MS, Evidence, Need, Standing, Wait};
 use tandem_proto::status::LinkKind;
 use tandem_proto::{Epoch, StoredDatabase};
 use tandem_replication::state::upstream::Upstream;
 use tokio::task::block_in_place;
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 /// Time for which commands wait before they get an error.
 const DELAY_MAX: Duration = Duration::from_secs(2);
@@ -56,9 +56,12 @@ impl Returning {
         self.review();
         let server = Arc::clone(&self.server);
         server.spawn(async move {
-            while !self.server.instance.freshness.has_returned() {
-                let is_delayed = self.server.instance.freshness.service() == Service::Delayed;
-                sleep(if is_delayed { DELAYED_PERIOD } else { PERIOD }).await;
+            let instance = Arc::clone(&self.server.instance);
+            while !instance.freshness.has_returned() {
+                let generation = instance.generation();
+                let is_delayed = instance.service() == Service::Delayed;
+                let period = if is_delayed { DELAYED_PERIOD } else { PERIOD };
+                drop(timeout(period, instance.changed(generation)).await);
                 block_in_place(|| self.review());
             }
         });
@@ -67,7 +70,8 @@ impl Returning {
     fn review(&mut self) {
         let instance = &self.server.instance;
         let freshness = &instance.freshness;
-        let wait = freshness.review(&self.evidence());
+        let evidence = self.evidence();
+        let wait = freshness.review(&evidence);
         if freshness.standing() == Standing::Serving
             && let Err(error) = instance.update(|meta| meta.filling = Filling::Over)
         {
@@ -82,7 +86,7 @@ impl Returning {
         }
         let service = self.note(wait);
         let freshness = &self.server.instance.freshness;
-        if freshness.set_service(service) != service {
+        if freshness.set_service(service, !evidence.is_introduced) {
             if let Some(wait) = wait.filter(|_| service == Service::Refused) {
                 tracing::warn!(reason = %wait, "answering clients with LOADING");
             }
@@ -122,8 +126,6 @@ impl Returning {
         let freshness = &instance.freshness;
         let meta = instance.meta();
         let is_filling = !meta.filling.is_over();
-        // An operator can promote an instance before it lists the members.
-        let awaits_members = is_filling && meta.members.is_empty();
         let catalog = instance.catalog.known();
         let awaits_copy = if catalog.databases().is_empty() {
             meta.filling == Filling::Announced
@@ -136,7 +138,7 @@ impl Returning {
         let mut evidence = Evidence {
             needs: instance.other_writers().into_iter().map(need).collect(),
             timeout_ms: timeout.map(|it| it.as_millis() as u64),
-            is_introduced: meta.role != StoredRole::Waiting && !awaits_members,
+            is_introduced: meta.is_introduced(),
             is_rebuilt: is_filling && meta.epoch > Epoch::FIRST,
             is_primary: instance.is_writable(),
             is_unfilled: lacks_data && awaits_copy && !has_moved_partition(instance),

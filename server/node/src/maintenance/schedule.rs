@@ -140,7 +140,7 @@ impl Scheduler<'_> {
         server.tracker.evict(EVICTED_PER_ROUND);
         // If this primary may have been replaced, the new one may have extended the expiry of these keys.
         let is_held = server.paused().is_some()
-            || instance.freshness.service() != Service::Open
+            || instance.service() != Service::Open
             || instance.gate() != Gate::Open
             || instance.tenure.has_lapsed(uptime_ms());
         if !is_held && let Some(_step) = instance.work(Task::Expiry).begin() {

@@ -50,6 +50,7 @@ mod refill;
 mod replicas;
 mod resources;
 mod restart;
+mod returning;
 mod rw;
 mod scripts;
 mod sentinel;

@@ -73,7 +73,7 @@ impl Caller for Client {
         if is_listening_in_resp2(context.session) && !spec.rules.contains(Rules::WHILE_SUBSCRIBED) {
             return Err(not_while_subscribed(spec).into());
         }
-        if context.server.instance.freshness.service() != Service::Open {
+        if context.server.instance.service() != Service::Open {
             check_return(context.server, spec)?;
         }
         resolve::route(context, request)?;
@@ -155,8 +155,8 @@ fn check_return(server: &Server, spec: &CommandSpec) -> Result<(), Denial> {
     if has(Flags::ADMIN) || (has(Flags::STALE) && !spec.runs_script()) {
         return Ok(());
     }
-    let freshness = &server.instance.freshness;
-    match (freshness.service(), freshness.wait()) {
+    let instance = &server.instance;
+    match (instance.service(), instance.freshness.wait()) {
         (Service::Open, _) => Ok(()),
         (Service::Refused, Some(wait)) => {
             let text = format!("this instance is not current: {wait}");
