@@ -20,7 +20,7 @@ impl Instance {
     pub fn service(&self) -> Service {
         let is_provisional = self.freshness.is_provisional();
         match self.freshness.service() {
-            Service::Open if is_provisional && self.meta().is_introduced() => Service::Delayed,
+            Service::Open if is_provisional && self.meta.read().is_introduced() => Service::Delayed,
             service => service,
         }
     }

@@ -3,15 +3,16 @@
 //! ```text
 //! search ─ cards ───────────────────────┬─▶ call_transport
 //! handle: ask now ──┬─▶ asker ─ status ─┘
-//! watch: subscribe ─┘     └─▶ the table of peers
+//! subscription ─────┘     └─▶ the table of peers
 //! ```
 
 mod asker;
 pub(crate) mod call_transport;
 mod handle;
 pub(crate) mod search;
-mod watch;
+mod subscription;
 
 pub use crate::state::peer_table::Sighting;
+pub use asker::Port;
 pub use handle::Peers;
-pub use watch::Watch;
+pub use subscription::Subscription;

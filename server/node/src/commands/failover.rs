@@ -19,6 +19,7 @@ use tandem_instance::identity::{Meta, Peer, Target};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, ReceiverStatus};
 use tandem_proto::{Epoch, InstanceId, Refusal};
+use tandem_replication::peers::Port;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -133,7 +134,7 @@ async fn choose_best(server: &Server, deadline: Option<Instant>) -> Result<Chose
             let peers = server.peers();
             asked.spawn(async move {
                 let target = Chosen::from(&replica).target;
-                let status = peers.ask(&target, ASK_TIMEOUT).await;
+                let status = peers.ask(&target, Port::Client, ASK_TIMEOUT).await;
                 (replica.instance_id, status)
             });
         }
@@ -244,7 +245,10 @@ async fn promote(server: &Server, target: &Target, epoch: Epoch) -> Result<Epoch
                 None => reason = error.to_string(),
             },
         }
-        let status = server.peers().ask(target, POLL_PERIOD * 100).await;
+        let status = server
+            .peers()
+            .ask(target, Port::Client, POLL_PERIOD * 100)
+            .await;
         if status.is_some_and(|status| status.writable && status.epoch == epoch) {
             return Ok(epoch);
         }
@@ -291,7 +295,10 @@ async fn update_peers(server: &Server, target: &Target, before: &Meta) {
         (target.clone(), AdminCommand::Peers(before.peers.clone())),
     ];
     for peer in &before.peers {
-        let status = server.peers().ask(&peer.target, ASK_TIMEOUT).await;
+        let status = server
+            .peers()
+            .ask(&peer.target, Port::Client, ASK_TIMEOUT)
+            .await;
         let links = status.map(|status| status.links).unwrap_or_default();
         let mut theirs: Vec<Peer> = links
             .into_iter()

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tandem_link::shards::Member as _;
 use tandem_proto::shards::Load;
 use tandem_proto::{Address, StoredDatabase};
-use tandem_replication::peers::Peers;
+use tandem_replication::peers::{Peers, Port};
 use tandem_replication::state::shared::Shared;
 use tandem_store::resync::spare_bytes;
 use tokio::task::block_in_place;
@@ -66,7 +66,7 @@ async fn check_volumes(
             host: other.host.clone(),
             port: other.port,
         };
-        let status = peers.ask(&address, STATUS_TIMEOUT).await;
+        let status = peers.ask(&address, Port::Link, STATUS_TIMEOUT).await;
         if let Some(volume) = status.and_then(|it| it.volume) {
             volumes.push((format!("{address} in the new shard"), volume.free_bytes));
         }

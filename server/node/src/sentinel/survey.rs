@@ -16,7 +16,7 @@ use tandem_instance::identity::Meta;
 use tandem_link::quorum::{BEACON_PERIOD_MS, LEASE_MS};
 use tandem_proto::status::{InstanceStatus, LinkKind};
 use tandem_proto::{Address, InstanceId, Side};
-use tandem_replication::peers::Watch;
+use tandem_replication::peers::Subscription;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -30,7 +30,7 @@ const TARGETS_MAX: usize = 256;
 
 struct Survey {
     server: Arc<Server>,
-    watch: Watch,
+    peers: Subscription,
     members: Members,
     audiences: Vec<Audience>,
 }
@@ -84,7 +84,7 @@ impl Audience {
 pub(super) async fn run(server: Arc<Server>, audiences: Vec<Audience>) {
     let instance = Arc::clone(&server.instance);
     let mut survey = Survey {
-        watch: server.peers().watch(),
+        peers: server.peers().subscribe(),
         server,
         members: Members::default(),
         audiences,
@@ -99,7 +99,7 @@ pub(super) async fn run(server: Arc<Server>, audiences: Vec<Audience>) {
         let is_hurried = lost_at.is_some_and(|at| at.elapsed() < HURRY);
         let period = if is_hurried { HURRIED_PERIOD } else { PERIOD };
         tokio::select! {
-            () = survey.watch.changed() => continue,
+            () = survey.peers.changed() => continue,
             () = instance.changed(generation) => {
                 generation = instance.generation();
                 // An election can end long after the master was lost.
@@ -110,7 +110,7 @@ pub(super) async fn run(server: Arc<Server>, audiences: Vec<Audience>) {
             () = sleep_until(round_at + period) => {}
         }
         round_at = Instant::now();
-        survey.watch.begin_round();
+        survey.peers.begin_round();
     }
 }
 
@@ -149,7 +149,7 @@ impl Survey {
             status: &own,
         }];
         let mut is_pending = false;
-        let sightings = self.watch.sightings(2 * PERIOD);
+        let sightings = self.peers.sightings(2 * PERIOD);
         for (address, recent) in &sightings {
             is_pending |= recent.is_none();
             // The address of a pod can belong to another data set by now.
@@ -190,7 +190,7 @@ impl Survey {
             audience.publish(master(audience.side), &self.members, &own);
         }
         let has_master = master(Side::Internal).is_some();
-        self.watch.set_addresses(wanted);
+        self.peers.set_addresses(wanted);
         has_master
     }
 }

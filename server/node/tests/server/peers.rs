@@ -1,7 +1,8 @@
 //! The table of peers, through which instances learn the status of each other.
 
-use crate::quorum::{await_voters, list_voters};
+use crate::quorum::{await_voters, group, list_voters};
 use crate::support::{Client, Site, free_port, until};
+use tandem_replication::peers::Port;
 
 /// Returns how many `TANDEM` commands a server has run.
 fn admin_commands(site: &Site) -> u64 {
@@ -13,28 +14,46 @@ fn admin_commands(site: &Site) -> u64 {
 }
 
 #[test]
-fn a_sentinel_learns_the_status_of_a_voter_without_polling_its_client_port() {
+fn a_voter_is_asked_at_its_link_port_unless_the_client_port_matters() {
+    let [primary, voter, _third] = group(&[]);
+    let id = voter.status().instance_id;
+    let commands_for = |port| {
+        let before = admin_commands(&voter);
+        let status = primary.ask_peer(&voter, port).expect("an answer");
+        assert_eq!(status.instance_id, id);
+        admin_commands(&voter) - before
+    };
+    until("a question needs no command", || {
+        commands_for(Port::Link) == 0
+    });
+    assert!(commands_for(Port::Client) > 0);
+}
+
+#[test]
+fn sentinel_flags_a_voter_whose_client_port_refuses_it_although_its_links_work() {
     let port = free_port();
-    let mut sites = [(); 3].map(|()| Site::prepare(&["--election-timeout", "60000"]));
+    let mut sites = [(); 3].map(|()| {
+        Site::prepare(&[
+            "--election-timeout",
+            "60000",
+            "--link-secret",
+            "a long secret of the links",
+        ])
+    });
     list_voters(&mut sites);
-    sites[1].configure(&["--sentinel-port", &port.to_string()]);
+    sites[0].configure(&["--sentinel-port", &port.to_string()]);
     sites.iter_mut().for_each(Site::begin);
     await_voters(&sites[0], 3);
-    // The primary still polls its own address in `sync-voters`, so another voter is observed.
-    let observed = &sites[2];
     let mut sentinel = Client::connect(port);
-    let mut priority = 7_000;
-    until("a change arrives without a command", || {
-        priority += 1;
-        let before = admin_commands(observed);
-        let mut client = observed.client();
-        client.ok(&["CONFIG", "SET", "replica-priority", &priority.to_string()]);
-        until("Sentinel shows the priority", || {
-            let replicas = sentinel.line("SENTINEL replicas mymaster");
-            replicas.contains(&format!("slave-priority {priority}"))
-        });
-        admin_commands(observed) == before
+    let mut replicas = || sentinel.line("SENTINEL replicas mymaster");
+    until("both replicas are up", || {
+        replicas().matches("flags slave ").count() == 2
     });
+    let mut client = sites[2].client();
+    client.ok(&["CONFIG", "SET", "requirepass", "other"]);
+    client.call_line("AUTH other");
+    client.integer(&["CLIENT", "KILL", "TYPE", "normal"]);
+    until("the replica is flagged", || replicas().contains("s_down"));
 }
 
 #[test]

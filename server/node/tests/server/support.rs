@@ -13,6 +13,7 @@ use tandem_node::process::start::Running;
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::{Value, encode_command};
+use tandem_replication::peers::Port;
 use tandem_store::Database;
 use tandem_support::client;
 use tandem_support::hold::Hold;
@@ -228,6 +229,19 @@ impl Site {
     /// Holds a background task until the result is dropped.
     pub(crate) fn hold(&self, task: &'static str) -> Hold {
         Hold::begin((Ipv4Addr::LOCALHOST, self.port).into(), task).expect("the task is held")
+    }
+
+    /// Asks another instance for its status through the table of peers.
+    pub(crate) fn ask_peer(&self, other: &Self, port: Port) -> Option<InstanceStatus> {
+        let server = self.running.as_ref().expect("it runs").server();
+        let peers = server.links().expect("it has started").peers();
+        let address = tandem_proto::Address {
+            host: "127.0.0.1".to_owned(),
+            port: other.port,
+        };
+        let (sender, answer) = std::sync::mpsc::channel();
+        server.spawn(async move { drop(sender.send(peers.ask(&address, port, TIMEOUT).await)) });
+        answer.recv().expect("the question ends")
     }
 
     /// Whether a held task has a step to take.

@@ -2,6 +2,7 @@
 //! first, unless `FORCE` discards them. Afterwards the group is refused.
 
 use super::handle::Links;
+use crate::peers::Port;
 use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::caller::call;
@@ -62,7 +63,7 @@ async fn collect_writes(instance: &Instance, links: &Links, peer: &Peer) -> Resu
         )
     };
     let peers = links.peers();
-    let ask = || peers.ask(target, ASK_TIMEOUT);
+    let ask = || peers.ask(target, Port::Client, ASK_TIMEOUT);
     let mut status = ask().await.ok_or_else(|| lost("does not answer"))?;
     if status.server_id != *server_id {
         return Err(lost(&format!("is server id {} now", status.server_id)));

@@ -1,8 +1,4 @@
 //! Asks the instance at one address for its status.
-//!
-//! A neighbour is called at its link port. `TANDEM STATUS` at the client port remains for the instances that cannot be:
-//! earlier releases, those that have sent no card, such as the replicas of a standalone primary, and those whose link
-//! port is not reachable from here.
 
 use super::call_transport::send_over;
 use crate::state::peer_table::Sighting;
@@ -15,8 +11,17 @@ use tandem_instance::socket::Socket;
 use tandem_link::message::Call;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::{Address, Code, InstanceId};
-use tokio::io::AsyncReadExt;
 use tokio::time::{Instant, timeout};
+
+/// The port at which an instance is asked. An answer also shows that the port works, so there are two.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Port {
+    /// A call to the link port, for decisions among instances. The client port stands in for the instances that cannot
+    /// be called: earlier releases, those that have sent no card, and those whose link port is not reachable from here.
+    Link,
+    /// `TANDEM STATUS` at the client port, for those who will send clients or commands there.
+    Client,
+}
 
 static REFUSALS: LogLimiter = LogLimiter::new();
 
@@ -41,10 +46,11 @@ impl<'s> Asker<'s> {
     }
 
     /// Returns a status that is newer than this call; `None` after any failure.
-    pub(super) async fn ask(&mut self, limit: Duration) -> Option<InstanceStatus> {
+    pub(super) async fn ask(&mut self, port: Port, limit: Duration) -> Option<InstanceStatus> {
         let at = Instant::now();
         let neighbours = &self.shared.instance.neighbours;
         let neighbour = neighbours.with(|it| it.telling_status_at(self.address).cloned());
+        let neighbour = neighbour.filter(|_| port == Port::Link);
         let fetched = timeout(limit, Box::pin(self.fetch(neighbour.as_ref(), limit))).await;
         let address = self.address;
         let table = &self.shared.peer_table;
@@ -69,10 +75,10 @@ impl<'s> Asker<'s> {
         neighbour: Option<&InstanceId>,
         limit: Duration,
     ) -> Result<InstanceStatus, String> {
+        // A silent link port must leave time for the other one.
         if neighbour.is_some()
-            && let Some(status) = self.call().await
+            && let Ok(Some(status)) = timeout(limit / 2, self.call()).await
         {
-            self.caller = None;
             return Ok(status);
         }
         self.socket = None;
@@ -112,15 +118,11 @@ impl<'s> Asker<'s> {
         }
     }
 
-    /// Waits until the other instance closes the connection. Never completes without one.
+    /// Waits until the other instance closes the connection to its client port. Never completes without one.
     pub(super) async fn closed(&mut self) {
-        match (&mut self.socket, &mut self.caller) {
-            // An instance sends nothing unasked, so a byte ends the connection too.
-            (Some(socket), _) => drop(socket.read_u8().await),
-            (None, Some(caller)) => caller.closed().await,
-            (None, None) => std::future::pending().await,
+        match &mut self.caller {
+            Some(caller) => caller.closed().await,
+            None => std::future::pending().await,
         }
-        self.socket = None;
-        self.caller = None;
     }
 }

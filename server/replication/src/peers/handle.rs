@@ -1,7 +1,7 @@
 //! The one way to learn what other instances say of themselves.
 
-use super::asker::Asker;
-use super::watch::Watch;
+use super::asker::{Asker, Port};
+use super::subscription::Subscription;
 use crate::state::shared::Shared;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,11 +19,18 @@ impl Peers {
 
     /// Asks now, so that the status is newer than this call. Returns `None` after any failure. The address of a pod can
     /// belong to another data set by now.
-    pub async fn ask(&self, address: &Address, limit: Duration) -> Option<InstanceStatus> {
+    pub async fn ask(
+        &self,
+        address: &Address,
+        port: Port,
+        limit: Duration,
+    ) -> Option<InstanceStatus> {
         let calls = &self.0.calls;
         let mut asker = Asker::new(&self.0, address);
-        asker.socket = calls.take_idle(address);
-        let status = asker.ask(limit).await;
+        if port == Port::Link {
+            asker.socket = calls.take_idle(address);
+        }
+        let status = asker.ask(port, limit).await;
         if let Some(socket) = asker.socket {
             calls.keep(address, socket);
         }
@@ -36,7 +43,7 @@ impl Peers {
     }
 
     /// Returns a subscription that has no addresses yet.
-    pub fn watch(&self) -> Watch {
-        Watch::new(Arc::clone(&self.0))
+    pub fn subscribe(&self) -> Subscription {
+        Subscription::new(Arc::clone(&self.0))
     }
 }

@@ -9,6 +9,7 @@ use super::promotion::{COLLECT_TIMEOUT, PromotionError, promote};
 use super::request::ASK_TIMEOUT;
 use crate::links::Links;
 use crate::node::Node;
+use crate::peers::Port;
 use std::sync::Arc;
 use tandem_instance::caller::call;
 use tandem_instance::identity::Target;
@@ -56,7 +57,7 @@ impl Roll {
         for (at, target) in listed.into_iter().enumerate() {
             let peers = links.peers();
             asked.spawn(async move {
-                let status = peers.ask(&target, ASK_TIMEOUT).await;
+                let status = peers.ask(&target, Port::Link, ASK_TIMEOUT).await;
                 (at, target, status.filter(|it| it.can_vote))
             });
         }

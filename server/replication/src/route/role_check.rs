@@ -6,6 +6,7 @@
 
 use super::rw_route::{learn_from, voter_view};
 use crate::node::Node;
+use crate::peers::Port;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,7 +61,7 @@ fn ask_all(
         let instance = Arc::clone(instance);
         let peers = links.peers();
         questions.spawn(async move {
-            let status = peers.ask(&target, limit).await?;
+            let status = peers.ask(&target, Port::Link, limit).await?;
             (status.cluster_id == instance.meta().cluster_id).then_some((target, status))
         });
     }

@@ -2,7 +2,7 @@
 //! rules.
 
 use crate::node::Node;
-use crate::peers::Peers;
+use crate::peers::{Peers, Port};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -208,6 +208,6 @@ async fn ask(
 ) -> (Address, u64, Option<InstanceStatus>) {
     sleep(Duration::from_millis(delay_ms)).await;
     let asked_ms = uptime_ms();
-    let answer = peers.ask(&address, QUESTION_TIMEOUT).await;
+    let answer = peers.ask(&address, Port::Link, QUESTION_TIMEOUT).await;
     (address, asked_ms, answer)
 }

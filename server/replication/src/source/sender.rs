@@ -39,7 +39,7 @@ enum Need {
     Nothing,
     /// Room in the socket.
     Room,
-    /// The end of a spare voter's rest, in this many milliseconds.
+    /// The end of a rest, in which records gather. It is in this many milliseconds.
     Rest(u64),
     /// New records, for at most this many milliseconds.
     Records(u64),
@@ -217,7 +217,7 @@ impl Driver<'_> {
         }
         let now_ms = uptime_ms();
         let is_spare = !self.is_awaited(now_ms) && self.downstream.receiver.is_spare();
-        if is_spare && now_ms < self.rests_until_ms {
+        if (is_spare || self.gather_time.is_some()) && now_ms < self.rests_until_ms {
             return Ok(Need::Rest(self.rests_until_ms - now_ms));
         }
         if now_ms >= self.tick_ms {
@@ -245,7 +245,7 @@ impl Driver<'_> {
     }
 
     /// Waits for what is needed, or for input. Returns whether there may be input.
-    async fn wait(&self, channel: &mut Channel, need: Need) -> Result<bool, WireError> {
+    async fn wait(&mut self, channel: &mut Channel, need: Need) -> Result<bool, WireError> {
         let Channel { line, session, .. } = channel;
         let wait_ms = match need {
             Need::Nothing => 0,
@@ -264,7 +264,7 @@ impl Driver<'_> {
             () = sleep(Duration::from_millis(wait_ms)) => false,
         };
         if wants_records && let Some(time) = self.gather_time {
-            sleep(time).await;
+            self.rests_until_ms = uptime_ms() + time.as_millis() as u64;
         }
         Ok(has_input)
     }

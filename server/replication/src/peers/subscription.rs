@@ -1,9 +1,9 @@
-//! A subscription to the status of some instances.
+//! A subscription to the status of some instances, at their client ports.
 //!
 //! Each address has a task, so that one that does not answer delays no other. It asks in every round, and at once when
 //! its connection closes.
 
-use super::asker::Asker;
+use super::asker::{Asker, Port};
 use crate::state::peer_table::Sighting;
 use crate::state::shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +30,7 @@ impl Drop for Asking {
 }
 
 /// Keeps the entries of some addresses in the table of peers up to date.
-pub struct Watch {
+pub struct Subscription {
     shared: Arc<Shared>,
     tasks: BTreeMap<Address, Asking>,
     /// Every change makes all tasks ask again.
@@ -38,7 +38,7 @@ pub struct Watch {
     news: watch::Receiver<()>,
 }
 
-impl Watch {
+impl Subscription {
     pub(super) fn new(shared: Arc<Shared>) -> Self {
         Self {
             news: shared.peer_table.subscribe(),
@@ -93,7 +93,7 @@ fn timeout(shared: &Shared) -> Duration {
 async fn keep_asking(shared: Arc<Shared>, address: Address, mut rounds: watch::Receiver<()>) {
     let mut asker = Asker::new(&shared, &address);
     loop {
-        if asker.ask(timeout(&shared)).await.is_none() {
+        if asker.ask(Port::Client, timeout(&shared)).await.is_none() {
             let silence = Sighting {
                 status: None,
                 at: Instant::now(),
