@@ -108,7 +108,10 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("tandem-node-tests", &[]),
     ("tandem-plan-tests", &[]),
     ("tandem-model", &["tandem-merge"]),
-    ("tandem-sim", &["tandem-store", "tandem-link"]),
+    (
+        "tandem-sim",
+        &["tandem-proto", "tandem-store", "tandem-link"],
+    ),
     ("tandem-api", &[]),
     ("tandem-plan", &["tandem-api", "tandem-proto"]),
     (
