@@ -111,12 +111,12 @@ pub(crate) fn object_bytes(total: u64) -> u64 {
     total.saturating_sub(cache_bytes(total) + total / 8)
 }
 
-/// Returns the part of [`object_bytes`] that the filters of the tables may take.
+/// Returns the part of `object_bytes` that the filters of the tables may take.
 pub fn filter_bytes_max(total: u64) -> u64 {
     object_bytes(total) / 3
 }
 
-/// Returns the part of [`object_bytes`] that filters of this size leave.
+/// Returns the part of `object_bytes` that filters of this size leave.
 pub fn beside_filters(total: u64, filter_bytes: u64) -> u64 {
     object_bytes(total) - filter_bytes.min(filter_bytes_max(total))
 }

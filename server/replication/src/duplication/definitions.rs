@@ -1,6 +1,6 @@
 //! Carries users and functions over the control connection. `moves/clusters.rs` reads and merges them.
 //!
-//! Each report has a [`Notice`] for each kind. A gateway that accepts a kind names its version, and the other one sends
+//! Each report has a `Notice` for each kind. A gateway that accepts a kind names its version, and the other one sends
 //! its own definitions if it has agreed to that, and its version differs.
 
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! The task that runs the [`Elector`], and answers the calls of the other voters.
 //!
 //! The task does no I/O itself, so that an instance with a hung disk can still report it.
-//! Each order runs in the background, and returns as an [`Event`].
+//! Each order runs in the background, and returns as an `Event`.
 
 use super::charter::steer;
 use super::fitness::Fitness;

@@ -4,7 +4,7 @@
 //! socket ─ reader ─▶ queue (bounded in bytes) ─▶ applier thread ─▶ acks ─▶ writer ─ socket
 //! ```
 //!
-//! The applier thread of a replica also [runs the reader and the writer](crate::transport::shortcut) while it keeps up.
+//! The applier thread of a replica also runs the reader and the writer while it keeps up (`transport::shortcut`).
 
 use super::apply::{Applier, ApplyError, withheld_by};
 use super::earlier::tell_upgrade;
