@@ -162,8 +162,8 @@ step_slow() {
 
 # under_valgrind ARGUMENT...: runs these tests, and fails if there are none. Leaks do not count.
 under_valgrind() {
-    local runner='["valgrind", "--quiet", "--error-exitcode=99", "--fair-sched=yes"]'
-    cargo_test --config "target.'cfg(unix)'.runner = $runner" "$@" 2>&1 | record
+    local runner="valgrind --quiet --error-exitcode=99 --fair-sched=yes --suppressions=$PWD/.ci/valgrind.supp"
+    cargo_test --config "target.'cfg(unix)'.runner = '$runner'" "$@" 2>&1 | record
     [ "$(total passed "$WORK/last.log")" -gt 0 ] || fail "no test has run for: $*"
 }
 
@@ -171,7 +171,7 @@ step_valgrind() {
     install_from_debian valgrind valgrind
     under_valgrind --lib -- lua:: aio:: crew:: prefetch::
     under_valgrind --test sandbox
-    under_valgrind --test server direct_reads::
+    under_valgrind --test server -- --include-ignored direct_reads::
 }
 
 step_libraries() {
