@@ -74,7 +74,10 @@ impl Server {
     /// Returns the error for commands that [`is_stale`](Self::is_stale) rejects.
     #[cold]
     pub fn stale_reason(&self) -> Refusal {
-        if self.lacks_most_data() {
+        let serves_stale = self.instance.config.read().replica_serve_stale_data;
+        let needs_link = !serves_stale && self.instance.meta().role == StoredRole::Replica;
+        // The flag outlasts a refill until the next review.
+        if !needs_link || self.lacks_most_data() {
             Refusal::fixed(
                 Code::Loading,
                 "files of this instance were damaged; it takes its data from another one",
