@@ -1,4 +1,4 @@
-//! What a link carries beside records, for both of its sides.
+//! Both sides of the exchanges on a link other than records.
 
 pub mod audit;
 mod earlier;

@@ -1,4 +1,4 @@
-//! What changes of role need of the server that runs the commands of clients.
+//! The interface through which elections and routing reach the server.
 
 use crate::links::Links;
 use std::any::Any;

@@ -1,4 +1,4 @@
-//! What the links of an instance share, and the record of each link.
+//! The state of each link, and the state that all links share.
 
 pub(crate) mod audit_progress;
 pub(crate) mod call_state;

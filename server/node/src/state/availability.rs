@@ -74,10 +74,8 @@ impl Server {
     /// Returns the error for commands that [`is_stale`](Self::is_stale) rejects.
     #[cold]
     pub fn stale_reason(&self) -> Refusal {
-        let serves_stale = self.instance.config.read().replica_serve_stale_data;
-        let needs_link = !serves_stale && self.instance.meta().role == StoredRole::Replica;
         // The flag outlasts a refill until the next review.
-        if !needs_link || self.lacks_most_data() {
+        if !self.needs_link_to_read() || self.lacks_most_data() {
             Refusal::fixed(
                 Code::Loading,
                 "files of this instance were damaged; it takes its data from another one",
@@ -88,6 +86,12 @@ impl Server {
                 "Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
             )
         }
+    }
+
+    /// Whether this is a replica that serves reads only while it is linked to its primary.
+    fn needs_link_to_read(&self) -> bool {
+        let serves_stale = self.instance.config.read().replica_serve_stale_data;
+        !serves_stale && self.instance.meta().role == StoredRole::Replica
     }
 
     /// Whether most of a database is missing after damage.
@@ -103,12 +107,11 @@ impl Server {
 
     /// Updates the state that depends on links: timely replicas and stale data.
     pub fn refresh_link_health(&self) {
-        let (needed, lag, serves_stale) = {
+        let (needed, lag) = {
             let config = self.instance.config.read();
             (
                 config.min_replicas_to_write as usize,
                 config.min_replicas_max_lag,
-                config.replica_serve_stale_data,
             )
         };
         let tuning = &self.tuning;
@@ -119,9 +122,7 @@ impl Server {
                 tuning.replicas_good.store(good, Ordering::Relaxed);
             }
             let is_streaming = |link: &LinkStatus| link.state == LinkState::Streaming;
-            stale = !serves_stale
-                && self.instance.meta().role == StoredRole::Replica
-                && !links.status().0.iter().any(is_streaming);
+            stale = self.needs_link_to_read() && !links.status().0.iter().any(is_streaming);
         }
         stale |= self.lacks_most_data();
         // A lag of 0 disables the check, as in Redis.

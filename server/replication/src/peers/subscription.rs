@@ -9,10 +9,9 @@ use crate::state::shared::Shared;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_instance::base::tasks::boxed;
+use tandem_instance::base::tasks::Tasks;
 use tandem_proto::Address;
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep};
 
 /// Shortest time between two questions to an address.
@@ -20,19 +19,11 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Timeout of a question, in hang timeouts. Subscribers learn of a failover without it, so it can be generous.
 const TIMEOUT_FACTOR: u64 = 2;
 
-/// The task for an address, which ends when this is dropped.
-struct Asking(AbortHandle);
-
-impl Drop for Asking {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 /// Keeps the entries of some addresses in the table of peers up to date.
 pub struct Subscription {
     shared: Arc<Shared>,
-    tasks: BTreeMap<Address, Asking>,
+    addresses: BTreeSet<Address>,
+    tasks: Tasks<Address>,
     /// Every change makes all tasks ask again.
     rounds: watch::Sender<()>,
     news: watch::Receiver<()>,
@@ -43,21 +34,18 @@ impl Subscription {
         Self {
             news: shared.peer_table.subscribe(),
             shared,
-            tasks: BTreeMap::new(),
+            addresses: BTreeSet::new(),
+            tasks: Tasks::default(),
             rounds: watch::Sender::new(()),
         }
     }
 
     /// Starts and ends tasks, so that exactly these addresses are asked.
     pub fn set_addresses(&mut self, wanted: BTreeSet<Address>) {
-        self.tasks.retain(|address, _| wanted.contains(address));
-        for address in wanted {
-            self.tasks.entry(address).or_insert_with_key(|address| {
-                let shared = Arc::clone(&self.shared);
-                let asking = keep_asking(shared, address.clone(), self.rounds.subscribe());
-                Asking(tokio::spawn(boxed(asking)).abort_handle())
-            });
-        }
+        let start =
+            |address| keep_asking(Arc::clone(&self.shared), address, self.rounds.subscribe());
+        self.tasks.follow(wanted.iter().cloned(), start);
+        self.addresses = wanted;
     }
 
     /// Asks all addresses again.
@@ -75,7 +63,7 @@ impl Subscription {
                 sighting.filter(|it| it.at.elapsed() < age_max),
             )
         };
-        self.tasks.keys().map(with_sighting).collect()
+        self.addresses.iter().map(with_sighting).collect()
     }
 
     /// Waits for a sighting, which the question of another task can bring too.

@@ -1,4 +1,4 @@
-//! What links need of the users, subscriptions and blocked clients of their instance.
+//! The interface through which links reach users, subscriptions and blocked clients.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

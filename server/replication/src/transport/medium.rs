@@ -1,4 +1,4 @@
-//! What carries the bytes of a [`Line`](super::line::Line). Reads and writes never wait, and fail with `WouldBlock`
+//! The socket or pipe under a [`Line`](super::line::Line). Reads and writes never wait, and fail with `WouldBlock`
 //! instead.
 
 use super::watcher::Watcher;
