@@ -56,12 +56,16 @@ impl<'s> Asker<'s> {
         let table = &self.shared.peer_table;
         match fetched.unwrap_or_else(|_| Err(format!("{address} does not answer in time"))) {
             Ok(answer) => {
-                let status = Some(Arc::new(answer.clone()));
-                table.note(address, Sighting { status, at });
+                table.note_error(address, None);
+                // Subscribers take a sighting as proof that the client port works.
+                if port == Port::Client {
+                    let status = Some(Arc::new(answer.clone()));
+                    table.note(address, Sighting { status, at });
+                }
                 Some(answer)
             }
             Err(error) => {
-                table.note_error(address, error);
+                table.note_error(address, Some(error));
                 if let Some(neighbour) = &neighbour {
                     neighbours.with(|it| it.look_for(neighbour));
                 }

@@ -1,4 +1,4 @@
-//! The latest status of each other instance that was asked for one, and the last error.
+//! The latest status from each other instance's client port, and the last error of any question.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 /// Time after which an address that is no longer asked is forgotten.
 const FORGET_AFTER: Duration = Duration::from_mins(10);
 
-/// What is known of the instance at an address.
+/// The result of a question to an instance's client port.
 #[derive(Debug, Clone)]
 pub struct Sighting {
     /// `None` if the instance has stopped answering.
@@ -47,17 +47,14 @@ impl PeerTable {
             {
                 return;
             }
-            if sighting.status.is_some() {
-                entry.error = None;
-            }
             entry.sighting = Some(sighting);
         });
         self.news.send_replace(());
     }
 
-    /// Notes why a question has failed. The last status stays, because the question may have had a short timeout.
-    pub(crate) fn note_error(&self, address: &Address, error: String) {
-        self.change(address, |entry| entry.error = Some(error));
+    /// Notes whether and why a question has failed. The sighting stays, because the timeout may have been short.
+    pub(crate) fn note_error(&self, address: &Address, error: Option<String>) {
+        self.change(address, |entry| entry.error = error);
     }
 
     pub(crate) fn sighting(&self, address: &Address) -> Option<Sighting> {
