@@ -16,7 +16,7 @@ use tandem_merge::{Draft, Kind};
 use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
 use tandem_proto::number::{parse_f64, parse_i64};
 use tandem_proto::reply::{Protocol, Reply, encoded};
-use tandem_proto::{Code, Refusal, StoredDatabase};
+use tandem_proto::{Code, Refusal};
 use tandem_store::StoreError;
 
 /// Timeout for compiling libraries of functions.
@@ -136,7 +136,8 @@ pub(super) fn apply(
             .pubsub
             .publish(topic, args[1], args[2]);
         if let Some(links) = writer.server.links() {
-            links.publish(StoredDatabase(*database), topic, args[1], args[2]);
+            let numbering = writer.server.instance.store.numberings().current();
+            links.publish(numbering.stored(*database), topic, args[1], args[2]);
         }
     }
     Ok(())
