@@ -21,6 +21,7 @@ mod deployment;
 mod directory;
 pub mod earlier;
 mod elections;
+mod filling;
 pub mod freshness;
 mod group_lag;
 pub mod identity;

@@ -6,7 +6,7 @@ use crate::lsn::Lsn;
 use std::sync::Arc;
 use tandem_merge::{DecodeError, Effect, EffectReader, RecordHeader};
 
-/// What an entry of the log has changed.
+/// The keys that an entry of the log affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Change {
     /// The keys that were named, if any.
