@@ -5,6 +5,7 @@ use crate::refusal::Refusal;
 use crate::stream;
 use std::time::Duration;
 use tandem_merge::Draft;
+use tandem_merge::stamp::ms_of;
 use tandem_proto::{CommandId, CommandSpec, number};
 
 /// Parses a timeout in seconds. `None` means no timeout.
@@ -53,17 +54,22 @@ pub fn may_wait(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     !matches!(spec.id, CommandId::XRead | CommandId::XReadGroup) || stream::blocks(args)
 }
 
-/// Returns the time after which a blocked command finds data without any write, as XREADGROUP does with CLAIM.
+/// Returns the time after which a blocked command has an answer without any write. XREADGROUP has one if it can claim
+/// an entry, or if a stream has expired.
 pub fn time_to_retry(
     spec: &CommandSpec,
     args: &[&[u8]],
     draft: &Draft<'_>,
     wall_ms: u64,
 ) -> Option<Duration> {
-    match spec.id {
-        CommandId::XReadGroup => stream::time_to_claim(args, draft, wall_ms),
-        _ => None,
+    if spec.id != CommandId::XReadGroup {
+        return None;
     }
+    let deadlines = spec.keys_in(args).filter_map(|key| draft.deadline(key));
+    // A key is still shown in the millisecond of its deadline.
+    let expiries = deadlines.map(|it| ms_of(it).saturating_sub(ms_of(draft.now())) + 1);
+    let claim = stream::time_to_claim(args, draft, wall_ms);
+    expiries.map(Duration::from_millis).chain(claim).min()
 }
 
 /// Returns the arguments with which a blocked command is retried. Each `$` of XREAD is replaced by the current last id.

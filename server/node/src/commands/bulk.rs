@@ -1,7 +1,7 @@
 //! Subcommands of `TANDEM` that read or write a whole database. They run outside of the workers.
 
 use super::flow::Flow;
-use crate::notify::unblock::serve_received;
+use crate::notify::unblock::serve_ready;
 use crate::state::functions;
 use crate::state::server::Server;
 use crate::state::session::Session;
@@ -137,7 +137,7 @@ fn answer(
                     reply.bulk(b"present");
                 }
                 Restored::Completely => {
-                    serve_received(instance, &server.frontend, database(instance, db)?)?;
+                    serve_ready(instance, &server.frontend, database(instance, db)?)?;
                     await_majority(server, database(instance, db)?)?;
                     reply.bulk(b"done");
                 }

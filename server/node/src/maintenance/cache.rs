@@ -10,6 +10,7 @@
 
 use super::indexer::{Indexer, fit_samples};
 use crate::notify::keyspace_events::{Event, KeyEvent};
+use crate::notify::unblock::serve_ready;
 use crate::state::eviction::{totals, writable};
 use crate::state::server::Server;
 use std::cmp::Reverse;
@@ -360,6 +361,8 @@ impl<'s> Cache<'s> {
             let flushed = database.flush_all();
             server.log_grew();
             done.and(flushed)?;
+            // A group that waits for an evicted stream gets an error.
+            serve_ready(&server.instance, &server.frontend, database)?;
         }
         Ok(!chosen.is_empty())
     }

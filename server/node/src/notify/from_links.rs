@@ -1,7 +1,7 @@
 //! Applies to clients what links have received.
 
 use super::frontend::Frontend;
-use super::unblock::serve_received;
+use super::unblock::serve_ready;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +44,7 @@ impl ClientState for Frontend {
         instance: &Instance,
         database: &Arc<Database>,
     ) -> Result<(), StoreError> {
-        serve_received(instance, self, database)
+        serve_ready(instance, self, database)
     }
 
     fn deliver(&self, topic: Topic, channel: &[u8], payload: &[u8]) {

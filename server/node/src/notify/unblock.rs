@@ -302,8 +302,8 @@ fn attempt(
     (!is_nothing(&bytes)).then_some((bytes, effects))
 }
 
-/// Serves clients that are blocked on keys in records from other instances.
-pub fn serve_received(
+/// Serves clients that are blocked on keys which other instances or background work have changed.
+pub fn serve_ready(
     instance: &Instance,
     frontend: &Frontend,
     database: &Arc<Database>,

@@ -508,3 +508,42 @@ fn a_move_of_an_exact_count_waits_until_the_list_is_long_enough() {
     assert_eq!(large.next_line(), "[c d e]");
     writer.expect(&[("LRANGE m 0 -1", "[a b c d e]")]);
 }
+
+#[test]
+fn a_group_that_waits_for_a_stream_learns_of_its_expiry() {
+    let site = Site::start(&[]);
+    for is_set_first in [true, false] {
+        let mut writer = site.client();
+        writer.ok(&["XGROUP", "CREATE", "s", "g", "$", "MKSTREAM"]);
+        let mut reader = site.client();
+        if is_set_first {
+            reader.send(b"PEXPIRE s 300\r\nXREADGROUP GROUP g c BLOCK 0 STREAMS s >\r\n");
+            reader.reply();
+        } else {
+            reader.ask_line("XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
+            site.wait_for_blocked(1);
+            writer.integer(&["PEXPIRE", "s", "50"]);
+        }
+        let reply = reader.next_line();
+        assert!(
+            reply.contains("NOGROUP") || reply.contains("UNBLOCKED"),
+            "{reply}"
+        );
+    }
+}
+
+#[test]
+fn a_group_that_waits_for_a_stream_learns_of_its_eviction() {
+    let site = Site::start(&[]);
+    let mut writer = site.client();
+    writer.ok(&["XGROUP", "CREATE", "s", "g", "$", "MKSTREAM"]);
+    let mut reader = site.client();
+    reader.ask_line("XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
+    site.wait_for_blocked(1);
+    writer.expect(&[("CONFIG SET maxmemory-policy allkeys-lru maxdata 1", "OK")]);
+    let reply = reader.next_line();
+    assert!(
+        reply.contains("NOGROUP") || reply.contains("UNBLOCKED"),
+        "{reply}"
+    );
+}

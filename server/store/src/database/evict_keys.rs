@@ -87,6 +87,7 @@ impl Database {
             }
             done => done.map(|()| removed(&keys))?,
         }
+        locked.leave_ready();
         Ok(())
     }
 

@@ -76,7 +76,7 @@ impl Database {
         }
     }
 
-    /// Takes the keys with waiting clients that have received content from other instances.
+    /// Takes the keys with waiting clients that other instances or background work have changed.
     pub fn take_ready(&self) -> Vec<Vec<u8>> {
         if !self.cells.has_ready.swap(false, Ordering::AcqRel) {
             return Vec::new();

@@ -6,7 +6,7 @@ use crate::commands::data::note;
 use crate::commands::flow::Flow;
 use crate::commands::resolve::{database, refuse_or_redirect};
 use crate::commands::waiters::serve_waiting;
-use crate::notify::unblock::serve_received;
+use crate::notify::unblock::serve_ready;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use std::sync::Arc;
@@ -117,7 +117,7 @@ async fn step(
         let bytes = receipt.lsn.bytes_since(database.log.written());
         database.flush(receipt.lsn)?;
         server.log_grew();
-        serve_received(&server.instance, &server.frontend, database)?;
+        serve_ready(&server.instance, &server.frontend, database)?;
         server.instance.pressure.wrote(bytes * MEMORY_PER_LOG_BYTE);
         Ok(Some(receipt))
     })
