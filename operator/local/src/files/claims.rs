@@ -9,7 +9,7 @@ use tandem_operator_core::runtime::Claimed;
 use tandem_plan::Claim;
 use tandem_plan::outcome::ClaimStep;
 
-use super::atomic::{Durable, write_atomically};
+use super::atomic::{Durable, create_directory, write_atomically};
 use super::layout::Layout;
 use crate::error::Error;
 
@@ -55,7 +55,7 @@ impl ClaimFiles {
     /// Durably replaces a claim if the stored one equals `step.expected`.
     pub fn compare_and_swap(&self, step: &ClaimStep) -> Result<Claimed, Error> {
         let directory = self.layout.claims();
-        std::fs::create_dir_all(&directory).map_err(Error::write(&directory))?;
+        create_directory(&directory)?;
         let lock_path = directory.join("lock");
         let lock = File::create(&lock_path).map_err(Error::write(&lock_path))?;
         lock.lock().map_err(Error::write(&lock_path))?;

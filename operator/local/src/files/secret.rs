@@ -1,12 +1,8 @@
 //! Passwords in files that only their owner can read.
 
-use std::fs::OpenOptions;
-use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
-
 use tandem_operator_core::system::random::random_password;
 
+use super::atomic::{create_directory, write_private};
 use super::layout::Layout;
 use crate::error::Error;
 
@@ -18,7 +14,7 @@ pub(crate) fn read_or_create(layout: &Layout, name: &str) -> Result<String, Erro
     }
     let path = layout.secret(name);
     if let Some(directory) = path.parent() {
-        std::fs::create_dir_all(directory).map_err(Error::write(directory))?;
+        create_directory(directory)?;
     }
     let password = random_password().map_err(Error::write(&path))?;
     write_private(&path, format!("{password}\n").as_bytes())?;
@@ -33,18 +29,6 @@ pub fn read_password(layout: &Layout, name: &str) -> Result<Option<String>, Erro
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(Error::read(&path)(error)),
     }
-}
-
-/// Writes a file that only its owner reads.
-pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<(), Error> {
-    OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(path)
-        .and_then(|mut file| file.write_all(bytes))
-        .map_err(Error::write(path))
 }
 
 #[cfg(test)]

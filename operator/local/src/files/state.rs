@@ -64,7 +64,7 @@ impl State {
     }
 
     pub fn write(&self, layout: &Layout) -> Result<(), Error> {
-        write_json(&layout.state(), self, "the state")
+        write_json(&layout.state(), self, "the state", Durable::Yes)
     }
 }
 
@@ -119,13 +119,13 @@ pub struct PublishedStatus {
 }
 
 impl PublishedStatus {
-    /// Reads the file. Returns `None` if it does not exist.
+    /// Reads the file. Returns `None` if it does not exist, or a power loss has damaged it.
     pub fn read(layout: &Layout) -> Result<Option<Self>, Error> {
-        read_json(&layout.status())
+        read_status(&layout.status())
     }
 
     pub fn write(&self, layout: &Layout) -> Result<(), Error> {
-        write_json(&layout.status(), self, "the status")
+        write_json(&layout.status(), self, "the status", Durable::No)
     }
 
     pub fn forget(layout: &Layout) -> Result<(), Error> {
@@ -154,12 +154,21 @@ pub(crate) fn read_json<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<Opt
         })
 }
 
+/// Reads a status, which is not synced. A damaged one counts as missing until the runtime writes the next.
+pub(crate) fn read_status<T: for<'de> Deserialize<'de>>(path: &Path) -> Result<Option<T>, Error> {
+    match read_json(path) {
+        Err(Error::Decode { .. }) => Ok(None),
+        read => read,
+    }
+}
+
 pub(crate) fn write_json<T: Serialize>(
     path: &Path,
     value: &T,
     what: &'static str,
+    durable: Durable,
 ) -> Result<(), Error> {
     let bytes =
         serde_json::to_vec_pretty(value).map_err(|source| Error::Encode { what, source })?;
-    write_atomically(path, &bytes, Durable::No)
+    write_atomically(path, &bytes, durable)
 }

@@ -7,9 +7,8 @@ use tandem_operator_core::resource::users_file::{copy_name, copy_of};
 use tandem_plan::Obstacle;
 use tandem_plan::fleet::Fleet;
 
-use super::atomic::move_atomically;
+use super::atomic::{create_directory, write_private};
 use super::layout::Layout;
-use super::secret::write_private;
 use crate::error::Error;
 
 /// Returns the path of the copy.
@@ -30,11 +29,8 @@ pub(crate) fn update(layout: &Layout, valid: &Fleet) -> Result<Option<Obstacle>,
         Err(_) => path.try_exists().map_err(Error::read(&path))?,
     };
     if !is_current {
-        let directory = layout.secrets();
-        fs::create_dir_all(&directory).map_err(Error::write(&directory))?;
-        let temporary = path.with_extension("tmp");
-        write_private(&temporary, wanted.as_deref().unwrap_or_default())?;
-        move_atomically(&temporary, &path)?;
+        create_directory(&layout.secrets())?;
+        write_private(&path, wanted.as_deref().unwrap_or_default())?;
     }
     Ok(wanted.err())
 }

@@ -5,8 +5,8 @@ use tandem_plan::fleet::{Fleet, GroupKind, HUB_KEY, RW_PORT_KEY};
 use tandem_plan::outcome::DesiredInstance;
 
 use crate::error::Error;
+use crate::files::atomic::write_private;
 use crate::files::layout::Layout;
-use crate::files::secret::write_private;
 use crate::files::users;
 use crate::net::ports::Ports;
 

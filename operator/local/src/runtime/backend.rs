@@ -27,6 +27,7 @@ use super::directory::take;
 use super::duplications::Remotes;
 use super::inventory::{Inventory, Opened};
 use crate::error::Error;
+use crate::files::atomic::create_directory;
 use crate::files::claims::ClaimFiles;
 use crate::files::layout::Layout;
 use crate::files::secret;
@@ -237,7 +238,7 @@ impl ProcessRuntime {
             return Ok(());
         }
         let data = self.layout.data(&instance.name);
-        std::fs::create_dir_all(&data).map_err(Error::write(&data))?;
+        create_directory(&data)?;
         self.update_users(&inventory.valid)?;
         write_config(&self.layout, instance, self.password.as_deref())?;
         let arguments = arguments(&inventory.valid, &self.layout, instance, &inventory.ports);

@@ -12,6 +12,7 @@ use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 
 use crate::error::Error;
+use crate::files::atomic::Durable;
 use crate::files::layout::Layout;
 use crate::files::state::{read_json, write_json};
 use crate::net::ports::Ports;
@@ -89,7 +90,12 @@ impl Remotes {
             return Ok(());
         }
         *statuses = latest;
-        write_json(&layout.duplications(), &*statuses, "the duplications")
+        write_json(
+            &layout.duplications(),
+            &*statuses,
+            "the duplications",
+            Durable::Yes,
+        )
     }
 
     pub(crate) async fn expose(&self, ports: &Ports, ingress: Ingress) -> Result<(), Error> {

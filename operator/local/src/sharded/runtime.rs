@@ -27,7 +27,7 @@ use tokio::task::JoinHandle;
 
 use super::template;
 use crate::error::Error;
-use crate::files::atomic::{Durable, move_atomically, write_atomically};
+use crate::files::atomic::{Durable, create_directory, move_atomically, write_atomically};
 use crate::files::layout::Layout;
 use crate::files::state::{State, read_json, write_json};
 use crate::resource::{Resource, to_json, validate};
@@ -68,7 +68,7 @@ impl<K: Kind> Shards<K> {
     /// Runs the wanted shards, and all others that have a directory. After an error, no server has been started.
     pub(super) async fn open(setting: Setting, wanted: &Sharding) -> Result<Self, Error> {
         let secrets = setting.layout.secrets();
-        std::fs::create_dir_all(&secrets).map_err(Error::write(&secrets))?;
+        create_directory(&secrets)?;
         delete(&setting.layout.removed())?;
         let found = setting.layout.shards().into_keys();
         let numbers: BTreeSet<ShardId> = found.chain(ShardId::all(wanted.shards)).collect();
@@ -141,7 +141,7 @@ impl<K: Kind> Shards<K> {
         let (setting, name) = (&self.setting, wanted.shard_name(number));
         let layout = Layout::new(setting.layout.shard(&name));
         let (root, secrets) = (layout.root(), layout.secrets());
-        std::fs::create_dir_all(root).map_err(Error::write(root))?;
+        create_directory(root)?;
         if !secrets.exists() {
             std::os::unix::fs::symlink("../../secrets", &secrets)
                 .map_err(Error::write(&secrets))?;
@@ -305,7 +305,12 @@ impl<K: Kind> ShardRuntime for Shards<K> {
         }
         self.panel.update(&status);
         self.announce(&status);
-        if let Err(error) = write_json(&self.setting.layout.status(), &status, "the status") {
+        if let Err(error) = write_json(
+            &self.setting.layout.status(),
+            &status,
+            "the status",
+            Durable::No,
+        ) {
             tracing::error!(error = %chain(&error), "failed to write the status");
         }
         self.status.send_replace(status);

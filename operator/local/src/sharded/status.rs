@@ -13,7 +13,7 @@ use tandem_plan::Kind;
 use super::template;
 use crate::error::Error;
 use crate::files::layout::Layout;
-use crate::files::state::{State, read_json};
+use crate::files::state::{State, read_status};
 use crate::manifest::from_json;
 use crate::status::{Format, Report, gather, print, read_state};
 
@@ -38,7 +38,7 @@ pub(crate) async fn status(root: PathBuf, format: Format) -> Result<(), Error> {
 
 async fn status_with<K: Kind>(layout: &Layout, state: State, format: Format) -> Result<(), Error> {
     let is_running = state.runtime.is_alive();
-    let mut cluster: ShardedClusterStatus = read_json(&layout.status())?.unwrap_or_default();
+    let mut cluster: ShardedClusterStatus = read_status(&layout.status())?.unwrap_or_default();
     if !is_running {
         cluster.shards.iter_mut().for_each(|it| it.ready = false);
         for condition in &mut cluster.conditions {
