@@ -34,6 +34,7 @@ use tandem_local::commands::{run_local, run_status};
 use tandem_local::process::table::enter_own_session;
 use tandem_local::run::Local;
 use tandem_local::status::Format;
+use tandem_node::process::call_filter;
 use tandem_node::stats::LOG_LINES_DROPPED;
 use tandem_operator_core::tools::compare::EXIT_DIFFERENT;
 use tandem_operator_core::traces::Exporter;
@@ -115,6 +116,9 @@ enum Command {
         #[arg(short, long, value_enum, default_value_t = Format::Table)]
         output: Format,
     },
+    /// Make system calls that a filter may forbid
+    #[command(name = call_filter::SUBCOMMAND, hide = true)]
+    AttemptSystemCalls { names: Vec<String> },
     /// Run the Kubernetes operator
     Operator(controller::Options),
     /// Write the custom resource definitions to a directory
@@ -171,6 +175,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             }
             let config = tandem_config::Config::load(&words)?;
             telemetry::for_server(&config)?;
+            call_filter::respect();
             tandem_node::process::start::run(config)?;
         }
         Command::Hub { mut words } => {
@@ -179,8 +184,10 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             }
             let config = HubConfig::load(&words)?;
             telemetry::for_hub(&config)?;
+            call_filter::respect();
             tandem_hub::run(config)?;
         }
+        Command::AttemptSystemCalls { names } => call_filter::attempt(&names)?,
         Command::Ping(options) => small_runtime()?.block_on(ping::run(options))?,
         Command::Import(options) => import::run(options, &runtime()?)?,
         Command::Export(options) => runtime()?.block_on(export::run(options))?,
@@ -285,7 +292,7 @@ mod tests {
         };
         let mut own = Vec::new();
         for tool in Cli::command().get_subcommands() {
-            if NOT_CLIENTS.contains(&tool.get_name()) {
+            if tool.is_hide_set() || NOT_CLIENTS.contains(&tool.get_name()) {
                 continue;
             }
             let mut options: Vec<&clap::Arg> = tool.get_arguments().collect();

@@ -1,8 +1,10 @@
 //! A log file that is rolled by size and by age: `NAME` becomes `NAME.1`, which becomes `NAME.2`, and so on.
+//!
+//! Another program may rotate it too. It is then opened again, without a signal.
 
 use std::fs::{File, OpenOptions};
 use std::io;
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -16,6 +18,8 @@ pub(super) struct LogFile {
     path: PathBuf,
     rolling: Rolling,
     output: Output<File>,
+    /// The device and the inode of the open file.
+    id: (u64, u64),
     bytes: u64,
     begun: SystemTime,
 }
@@ -30,6 +34,7 @@ impl LogFile {
             path: path.to_owned(),
             rolling,
             output: Output::new(file),
+            id: (metadata.dev(), metadata.ino()),
             bytes: metadata.len(),
             begun: metadata.created().unwrap_or_else(|_| SystemTime::now()),
         })
@@ -37,6 +42,11 @@ impl LogFile {
 
     /// Writes a line, to a new file if this one has reached a limit. Returns whether it was written.
     pub(super) fn put(&mut self, line: &str, now: SystemTime) -> bool {
+        if self.is_moved()
+            && let Ok(next) = Self::open(&self.path, self.rolling)
+        {
+            *self = next;
+        }
         let Rolling { bytes_max, age_max } = self.rolling;
         let age = now.duration_since(self.begun).unwrap_or_default();
         let is_due = bytes_max.is_some_and(|max| self.bytes + line.len() as u64 > max)
@@ -50,6 +60,11 @@ impl LogFile {
         }
         self.bytes += line.len() as u64;
         self.output.put(line)
+    }
+
+    /// Whether the path no longer leads to the open file.
+    fn is_moved(&self) -> bool {
+        !std::fs::metadata(&self.path).is_ok_and(|it| (it.dev(), it.ino()) == self.id)
     }
 
     fn roll(&self) -> io::Result<Self> {
@@ -95,6 +110,21 @@ mod tests {
         let lines = [(0, "a\n"), (0, "b\n"), (0, "longer\n"), (0, "c\n")];
         assert_eq!(files(rolling, &lines), ["c\n", "longer\n", "a\nb\n"]);
         assert_eq!(files(rolling, &[(0, "full\n"); 20]), ["full\n"; 10]);
+    }
+
+    #[test]
+    fn a_file_that_another_program_has_renamed_or_replaced_is_opened_again() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("log");
+        let mut file = LogFile::open(&path, Rolling::default()).unwrap();
+        for (rotated, is_replaced) in [("log.1", false), ("log.2", true)] {
+            std::fs::rename(&path, directory.path().join(rotated)).unwrap();
+            if is_replaced {
+                File::create(&path).unwrap();
+            }
+            assert!(file.put(rotated, SystemTime::now()));
+            assert_eq!(std::fs::read_to_string(&path).unwrap(), rotated);
+        }
     }
 
     #[test]

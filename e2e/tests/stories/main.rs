@@ -34,5 +34,6 @@ mod rebuild;
 mod releases;
 mod replica;
 mod sentinel;
+mod service;
 mod sites;
 mod stage;

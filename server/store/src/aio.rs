@@ -18,6 +18,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use libc::{c_long, c_ulong};
+
+use crate::optional_calls::OptionalCall;
 use rustix::event::{EventfdFlags, eventfd};
 use rustix::io::ReadWriteFlags;
 
@@ -96,6 +98,7 @@ fn checked(result: c_long) -> io::Result<usize> {
 
 impl<T> Ring<T> {
     pub(crate) fn new() -> io::Result<Self> {
+        OptionalCall::IoSetup.check()?;
         let signal = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
         let mut context: c_ulong = 0;
         // SAFETY: The call writes only to `context`.
@@ -246,7 +249,8 @@ pub(crate) fn is_in_page_cache(file: &File, bytes: Range<u64>) -> io::Result<boo
 }
 
 /// Counts the cached pages in a range of whole pages. Needs Linux 6.5.
-fn count_by_cachestat(file: &File, bytes: &Range<u64>) -> io::Result<u64> {
+pub(crate) fn count_by_cachestat(file: &File, bytes: &Range<u64>) -> io::Result<u64> {
+    OptionalCall::CacheStat.check()?;
     let range = [bytes.start, bytes.end - bytes.start];
     let mut counts = [0_u64; 5];
     // SAFETY: The call reads a `cachestat_range` of two numbers, and writes a `cachestat` of five.
@@ -263,7 +267,8 @@ fn count_by_cachestat(file: &File, bytes: &Range<u64>) -> io::Result<u64> {
 }
 
 /// Does the same on any kernel, with three system calls.
-fn count_by_mincore(file: &File, bytes: &Range<u64>) -> io::Result<u64> {
+pub(crate) fn count_by_mincore(file: &File, bytes: &Range<u64>) -> io::Result<u64> {
+    OptionalCall::MinCore.check()?;
     let length = (bytes.end - bytes.start) as usize;
     let mut states = vec![0_u8; length.div_ceil(rustix::param::page_size())];
     // SAFETY: The kernel chooses an unused address, which nothing accesses. `mincore` writes one byte for each page.

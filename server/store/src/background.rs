@@ -1,5 +1,6 @@
 //! Background threads, which run at a lower priority than those that serve clients.
 
+use crate::optional_calls::OptionalCall;
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,9 @@ const NICEST: i32 = 19;
 /// Lowers the priority of the calling thread permanently, since an unprivileged process cannot raise it again. Errors
 /// are ignored.
 pub fn lower_priority() {
+    if OptionalCall::SetPriority.check().is_err() {
+        return;
+    }
     // The main thread is the reference, because a thread inherits the priority of the one that starts it.
     if let Ok(usual) = rustix::process::getpriority_process(Some(rustix::process::getpid())) {
         // On Linux, `None` refers to the calling thread.

@@ -3,6 +3,7 @@
 //! The simulator implements [`Disk`] with torn writes and crashes. Nothing else in the server opens, renames or removes
 //! data files.
 
+use crate::optional_calls::OptionalCall;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
@@ -141,6 +142,7 @@ impl RealDisk {
         replace_with(&path, bytes, |file| {
             let now = file.metadata()?;
             if (now.uid(), now.gid()) != (before.uid(), before.gid()) {
+                OptionalCall::Fchown.check()?;
                 fchown(file, Some(before.uid()), Some(before.gid()))?;
             }
             file.set_permissions(before.permissions())

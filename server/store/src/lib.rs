@@ -3,6 +3,7 @@
 mod agenda;
 mod aio;
 pub mod background;
+pub mod call_trial;
 pub mod cells;
 pub mod checked_json;
 mod cold;
@@ -27,6 +28,7 @@ pub mod manifest;
 pub mod mark;
 pub mod numbering;
 mod observer;
+pub mod optional_calls;
 mod passes;
 mod place;
 mod prefetch;

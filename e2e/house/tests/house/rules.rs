@@ -242,6 +242,8 @@ const MAY_USE_FILES: &[&str] = &[
     "operator/local/src/files/atomic.rs",
     // An export is streamed to its temporary file, and syncs before and after the rename.
     "cli/src/export.rs",
+    // It opens no data file.
+    "server/store/src/call_trial.rs",
     // The directory of a tree is not simulated.
     "server/store/src/aio.rs",
     "server/store/src/tree/engine.rs",

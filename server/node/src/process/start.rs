@@ -35,10 +35,11 @@ use tandem_replication::route::{role_check, rw_route};
 use tandem_replication::state::shared::Shared;
 use tandem_store::conflicts::ConflictJournal;
 use tandem_store::database::Repair;
-use tandem_store::disk::Disk;
+use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::reserve::Reserve;
 use tandem_store::tree::Engine;
 use tandem_store::{Options, Store};
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Timeout for link tasks during shutdown.
 const LINKS_END: Duration = Duration::from_secs(2);
@@ -115,18 +116,14 @@ impl Running {
             );
         }
         let directory = config.dir.clone();
-        std::fs::create_dir_all(&directory).with_context(|| {
-            format!(
-                "failed to create the data directory `{}`",
-                directory.display()
-            )
-        })?;
+        create_directory(&directory)?;
         let lock = lock_directory(&directory, LOCK_TIMEOUT)?;
         let claim = Claim {
             _pid_file: config.pidfile.as_deref().and_then(PidFile::create),
             _lock: lock,
         };
         let runtime = Executor::start()?;
+        ignore_hangups(&runtime)?;
         // Started before the recovery of the log, which may take long.
         let http_server = HttpServer::start(&config)?;
         let (reserve, disk) = Reserve::guard(machine.disk, &directory);
@@ -443,8 +440,14 @@ fn spawn(name: &str, body: impl FnOnce() + Send + 'static) -> std::io::Result<Jo
         .spawn(body)
 }
 
+/// Keeps SIGHUP from ending the process. Tools that rotate logs send it, and Redis ignores it too.
+fn ignore_hangups(runtime: &Executor) -> std::io::Result<()> {
+    let _runtime = runtime.enter();
+    // The handler outlives its listener.
+    signal(SignalKind::hangup()).map(drop)
+}
+
 async fn wait_for_stop(server: &Server) -> anyhow::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     // Readiness is reported after the signal handlers are installed, so that a signal leads to an orderly shutdown.
@@ -457,6 +460,16 @@ async fn wait_for_stop(server: &Server) -> anyhow::Result<()> {
     }
     service::report_stopping(&config);
     Ok(())
+}
+
+/// Creates the data directory unless it exists, so that it survives a power loss.
+fn create_directory(directory: &Path) -> anyhow::Result<()> {
+    if directory.is_dir() {
+        return Ok(());
+    }
+    let path = directory.display();
+    let created = RealDisk.create_dir(directory);
+    created.with_context(|| format!("failed to create the data directory `{path}`"))
 }
 
 /// Locks the data directory. Waits for a previous process to end, which is still running if a pod
