@@ -35,6 +35,7 @@ mod sending;
 mod set_aside;
 mod sizes;
 mod survey;
+mod syncing;
 #[cfg(test)]
 mod tests;
 mod unknown;
@@ -75,7 +76,7 @@ use crate::place::Place;
 use crate::record_info::RecordInfo;
 use crate::remnant::Remnant;
 use crate::scan_step::ScanStep;
-use crate::sync_point::{SyncFile, SyncPoint};
+use crate::sync_point::SyncFile;
 use crate::tree::{Engine, Tree};
 use crate::unsaved::Unsaved;
 use crossbeam_utils::atomic::AtomicCell;
@@ -413,42 +414,6 @@ impl Database {
     pub fn flush_all(&self) -> Result<(), StoreError> {
         let head = self.commit.lock().head();
         self.flush(head)
-    }
-
-    /// Syncs everything appended so far, and updates the `SYNCED` file. Returns the durable LSN.
-    pub fn sync(&self) -> Result<Lsn, StoreError> {
-        // Before the commit lock: a write of the sync point must not hold up writers.
-        let synced = self.synced.lock().lsn();
-        let point = {
-            let commit = self.commit.lock();
-            let head = commit.head();
-            if self.log.durable() >= head && synced == head {
-                return Ok(head);
-            }
-            SyncPoint {
-                lsn: head,
-                serve_from: self.serve_from(),
-                origins: commit.history.origins.clone(),
-                vv: commit.history.vv.clone(),
-            }
-        };
-        // If the disk is full, only the part that was written becomes durable.
-        drop(self.flush(point.lsn));
-        let durable = self.log.sync()?;
-        if durable >= point.lsn {
-            self.synced.lock().put(&point);
-        }
-        Ok(durable)
-    }
-
-    /// Syncs the log and appends a final sync point. This is the last step of a clean shutdown.
-    pub fn seal(&self) -> Result<(), StoreError> {
-        self.flush_all()?;
-        self.log.sync()?;
-        self.commit.lock().frame.seal(self.log.durable());
-        self.flush_all()?;
-        self.sync()?;
-        Ok(())
     }
 
     /// Refuses records until a restart, because one in the log could not be applied. Recovery replays that record. A

@@ -1,8 +1,8 @@
 //! The `SYNCED` file: the durable LSN and version vector at the last sync. It lets recovery distinguish a log that was
 //! truncated or removed from one that a crash has torn.
 //!
-//! The file is overwritten in place after each sync, and is never synced itself. After a power loss it may be stale or
-//! torn, so it is only a lower bound.
+//! The file is overwritten in place after each sync, and is synced itself only when the writes pause. After a power
+//! loss it may be stale or torn, so it is only a lower bound.
 
 use crate::disk::Disk;
 use crate::lsn::Lsn;
@@ -90,6 +90,10 @@ pub(crate) struct SyncFile {
     path: PathBuf,
     /// The LSN that the file contains.
     lsn: Lsn,
+    /// That LSN at the last call of [`take_settled`](Self::take_settled).
+    reviewed: Lsn,
+    /// The last LSN that it has returned.
+    settled: Lsn,
 }
 
 impl SyncFile {
@@ -107,7 +111,19 @@ impl SyncFile {
             disk: Arc::clone(disk),
             path,
             lsn: point.lsn,
+            reviewed: point.lsn,
+            settled: point.lsn,
         }
+    }
+
+    /// Returns the path of the file once, if it was written before the last call and not since.
+    pub(crate) fn take_settled(&mut self) -> Option<PathBuf> {
+        let is_idle = std::mem::replace(&mut self.reviewed, self.lsn) == self.lsn;
+        if !is_idle || self.settled == self.lsn {
+            return None;
+        }
+        self.settled = self.lsn;
+        Some(self.path.clone())
     }
 
     pub(crate) fn lsn(&self) -> Lsn {

@@ -180,6 +180,12 @@ impl Scheduler<'_> {
         server.upkeep.archived.review(instance);
         server.upkeep.downloads.expire(Instant::now());
         tend_logs(server);
+        for database in instance.store.opened() {
+            if let Err(error) = database.settle_sync_point() {
+                // The file remains a lower bound.
+                tracing::debug!(%error, "failed to sync the record of the last sync");
+            }
+        }
         if let Err(error) = instance.persist_state() {
             // A full disk is reported elsewhere.
             tracing::debug!(

@@ -320,3 +320,18 @@ fn a_reused_origin_index_does_not_adopt_the_records_of_a_lost_origin() {
     }
     assert_eq!(site.crash(Crash::Process).get("later"), None);
 }
+
+#[test]
+fn a_log_that_loses_its_end_in_a_power_cut_has_a_hole_if_the_writes_had_paused() {
+    let site = ten(u64::MAX);
+    site.database.sync().unwrap();
+    for _ in 0..2 {
+        site.database.settle_sync_point().unwrap();
+    }
+    // Keeps nothing that was not synced.
+    site.disk.crash(Crash::Power, &mut |_| 0);
+    let mut log = site.disk.bytes(&segment(1)).unwrap();
+    log.truncate(log.len() / 2);
+    site.disk.put(&segment(1), log);
+    assert!(site.crash(Crash::Process).database.has_holes());
+}
