@@ -90,6 +90,9 @@ impl<R: Runtime> Actor<R> {
         span: &Span,
     ) -> Result<bool, R::Error> {
         let Some(step) = &group.claim else {
+            if let Some(start) = &group.recorded_election {
+                self.failovers.open_if_missing(start, now_ms);
+            }
             return Ok(true);
         };
         let span = span.child("claim", step.claim.instance.to_string());

@@ -163,6 +163,21 @@ impl FailoverReports {
         });
     }
 
+    /// Opens the report of an election whose claim an earlier operator has written, unless it has one or is not the
+    /// latest. What happened to `-rw` is not known any more.
+    pub fn open_if_missing(&self, start: &FailoverStart, now_ms: u64) {
+        let lost_at_ms = now_ms.saturating_sub(start.lost_ms_ago);
+        let inner = self.inner.lock();
+        let reports = || inner.recent.iter().map(|(report, _)| report);
+        let is_known =
+            reports().any(|it| it.start.group == start.group && it.start.epoch >= start.epoch);
+        let is_latest = reports().all(|it| it.lost_at_ms <= lost_at_ms);
+        drop(inner);
+        if !is_known && is_latest {
+            self.open(start.clone(), &Services::new(), now_ms);
+        }
+    }
+
     /// Records the reply to a promotion.
     pub fn promoted(&self, instance: &InstanceName, promotion: &Promotion) {
         let now_ms = unix_ms();
@@ -294,6 +309,26 @@ mod tests {
         fn location(&self, name: &str) -> String {
             name.into()
         }
+    }
+
+    #[test]
+    fn the_report_of_an_election_is_added_once_if_an_earlier_operator_has_lost_it() {
+        let election = |epoch: u64| -> FailoverStart {
+            let start = json!({
+                "group": "a", "kind": "failover", "cause": null, "witnesses": [], "candidates": [],
+                "old": "sm-a-0", "oldEpoch": 1, "new": "sm-a-1", "epoch": epoch, "lostMsAgo": 0,
+                "loss": {"knownMissingRecords": 0, "unseenMs": 0},
+            });
+            serde_json::from_value(start).unwrap()
+        };
+        let resource = ResourceName::parse("sm").unwrap();
+        let (announcer, _announcements) = Announcer::channel();
+        let failovers = FailoverReports::new(resource, Box::new(Nowhere), Vec::new(), announcer);
+        for epoch in [3, 3, 2] {
+            failovers.open_if_missing(&election(epoch), 1000);
+        }
+        let names: Vec<String> = failovers.recent().into_iter().map(|it| it.1).collect();
+        assert_eq!(names, ["0001-a-epoch-3.json"]);
     }
 
     #[test]

@@ -249,6 +249,10 @@ fn check_voters(
     if electorate.admits(status, observed.fresh_statuses(input.group, timing)) {
         return Ok(());
     }
+    let mut statuses = observed.fresh_statuses(input.group, timing);
+    if statuses.any(|it| it.writable && it.leader().is_some_and(|it| !it.has_lost_majority)) {
+        return Err("too few voters answer or are in sync to promote it now".into());
+    }
     Err("may lack acknowledged writes that only other voters have (if their volumes are lost, spec.sync.mode: Async \
          gives those writes up)"
         .into())

@@ -78,6 +78,8 @@ pub struct GroupPlan {
     pub failover: Option<FailoverStart>,
     /// Elections since the stored claim that preceded `failover`, oldest first.
     pub earlier_failovers: Vec<FailoverStart>,
+    /// The election behind the current claim, which needs a report if it has none.
+    pub recorded_election: Option<FailoverStart>,
     /// Commands to its instances, in order.
     pub steps: Vec<Step>,
     /// Instances that follow the primary and stream from it.
@@ -302,6 +304,7 @@ mod tests {
             claim: None,
             failover: None,
             earlier_failovers: Vec::new(),
+            recorded_election: None,
             steps: vec![Step::Promote {
                 instance,
                 epoch,

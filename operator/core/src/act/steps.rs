@@ -175,6 +175,8 @@ impl<R: Runtime> StepTask<R> {
 
     async fn configure(&self, wanted: &BTreeMap<String, String>) -> Result<(), StepError> {
         let mut client = self.own().await?;
+        // This marks the connection as that of a tool, whose settings the group does not store.
+        client.status().await?;
         let mut refused = settings::apply(&mut client, wanted).await?;
         self.runtime
             .configured(self.step.instance(), wanted, &refused);

@@ -92,6 +92,7 @@ impl Fixture {
             claim: None,
             failover: None,
             earlier_failovers: Vec::new(),
+            recorded_election: None,
             steps: Vec::new(),
             followers: Vec::new(),
             merged: BTreeMap::new(),

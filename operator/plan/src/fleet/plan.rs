@@ -278,6 +278,7 @@ fn finish(
         claim: decision.claim.filter(|_| !pause),
         failover: decision.failover.filter(|_| !pause),
         earlier_failovers: decision.earlier_failovers,
+        recorded_election: decision.recorded_election,
         steps: steps.steps,
         followers: decision.followers,
         merged: decision.merged,

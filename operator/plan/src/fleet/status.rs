@@ -293,6 +293,8 @@ fn role_of_silent(seen: &InstanceObservation, timing: &Timing) -> &'static str {
         Process::Absent if seen.placement.fenced => "stopped",
         Process::Absent => "absent",
         Process::Exited { .. } => "exited",
+        // A new operator cannot tell a young process that hangs from one that starts.
+        Process::Running { .. } if seen.is_starting(timing) && seen.predates_operator => "unknown",
         Process::Running { .. } if seen.is_starting(timing) => "starting",
         Process::Running { .. } if seen.silent_ms >= timing.hang_ms => "hung",
         Process::Running { .. } | Process::Unknown => "unknown",

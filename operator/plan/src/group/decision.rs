@@ -44,6 +44,8 @@ pub struct Decision {
     pub failover: Option<FailoverStart>,
     /// Elections since the stored claim that preceded `failover`, oldest first.
     pub earlier_failovers: Vec<FailoverStart>,
+    /// The election behind the current claim, which needs a report if it has none.
+    pub recorded_election: Option<FailoverStart>,
     /// Why no instance may be stopped by choice: the voters are storing a change of their charter.
     pub awaits_voters: Option<&'static str>,
     /// The step that changes the primary, if any.
@@ -91,6 +93,7 @@ impl Decision {
             claim: None,
             failover: None,
             earlier_failovers: Vec::new(),
+            recorded_election: None,
             awaits_voters: None,
             disruptive: None,
             repairs: Vec::new(),

@@ -14,7 +14,9 @@ use tandem_proto::status::quorum::ElectionMode;
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
 use super::failover::{claim_history, failover_start, promote_again, promote_step, was_promoted};
 use super::promotion_timeout::is_overdue;
-use super::record::{awaiting_majority, name_of, record_elections, replace_claim};
+use super::record::{
+    awaiting_majority, name_of, record_elections, recorded_election, replace_claim,
+};
 use super::replicas::serve;
 use super::roll::{Present, Roll};
 use super::voters::first_seats;
@@ -62,10 +64,13 @@ pub(super) fn follow_voters(
     if !will_elect(group, electorate, &roll, observed, clock) {
         return None;
     }
-    if holder.is_none() {
+    let Some(holder) = holder else {
         return await_election(group, claim, verdict, &roll, observed, clock);
-    }
-    Some(serve(group, claim, observed, clock))
+    };
+    Some(Decision {
+        recorded_election: recorded_election(group, claim, holder, observed),
+        ..serve(group, claim, observed, clock)
+    })
 }
 
 /// Whether a voter would replace a failed leader by itself.

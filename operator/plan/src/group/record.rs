@@ -48,14 +48,7 @@ pub(super) fn record_elections(
             });
         }
     }
-    // The elections are on the clocks of the voters, which may differ from that of the operator.
-    let answer = observed
-        .instances
-        .get(leader.name)
-        .and_then(|it| it.answer.as_ref());
-    let now_ms = status
-        .now_ms
-        .saturating_add(answer.map_or(0, |it| it.age_ms));
+    let now_ms = clock_of(leader, observed);
     let mut starts: Vec<FailoverStart> = Vec::new();
     for election in &elections {
         let start = describe(election, starts.last(), now_ms, group, claim, observed);
@@ -72,6 +65,32 @@ pub(super) fn record_elections(
         earlier_failovers: starts,
         ..replace_claim(group, claim, new, observed, clock)
     }
+}
+
+/// Describes the election that the holder of the claim has won. The operator that recorded it may have stopped before it
+/// stored the report.
+pub(super) fn recorded_election(
+    group: Group<'_>,
+    claim: &Claim,
+    holder: Present<'_>,
+    observed: &Observed,
+) -> Option<FailoverStart> {
+    let mut elections = holder.status.quorum.as_ref()?.elections.iter();
+    let election = elections.find(|it| it.term.epoch == claim.epoch && it.from != it.to)?;
+    name_of(&election.from, group, claim, observed)?;
+    let now_ms = clock_of(holder, observed);
+    let mut start = describe(election, None, now_ms, group, claim, observed)?;
+    start.old_epoch = Epoch(claim.epoch.0.saturating_sub(1));
+    Some(start)
+}
+
+/// Returns the time on the clock of a voter, by which elections are dated. It may differ from that of the operator.
+fn clock_of(voter: Present<'_>, observed: &Observed) -> u64 {
+    let seen = observed.instances.get(voter.name);
+    let age_ms = seen
+        .and_then(|it| it.answer.as_ref())
+        .map_or(0, |it| it.age_ms);
+    voter.status.now_ms.saturating_add(age_ms)
 }
 
 /// Returns the decision for a voter that is about to accept writes.

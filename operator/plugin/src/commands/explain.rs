@@ -295,10 +295,17 @@ fn events(text: &mut String, events: &[EventSnapshot]) {
     text.push_str("\nEVENTS\n");
     let skipped = events.len().saturating_sub(EVENTS_SHOWN);
     for event in events.iter().skip(skipped) {
+        // Each phase of a failover has an event with the same headline.
+        let is_repeated = event.reason.starts_with("Failover") && text.contains(&event.message);
+        let message = if is_repeated {
+            "(as above)"
+        } else {
+            &event.message
+        };
         let _ = writeln!(
             text,
-            "  {} {:<7} {:<18} {}",
-            event.at, event.severity, event.reason, event.message
+            "  {} {:<7} {:<18} {message}",
+            event.at, event.severity, event.reason
         );
     }
     if events.is_empty() {

@@ -34,6 +34,7 @@ fn group(primary: &str, released: &[&str]) -> GroupPlan {
         claim: None,
         failover: None,
         earlier_failovers: Vec::new(),
+        recorded_election: None,
         steps: Vec::new(),
         followers: Vec::new(),
         merged: BTreeMap::new(),

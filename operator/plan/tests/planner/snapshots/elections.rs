@@ -13,7 +13,7 @@ use tandem_proto::status::{InstanceStatus, Role, Route, RwStatus};
 
 use super::fixture::edited_plan_of;
 use super::inspect::{claimant, message, reason, state, steps, target};
-use super::voters::voters_yaml;
+use super::voters::{voters, voters_yaml};
 
 const NAMES: [&str; 3] = ["sm-a-0", "sm-a-1", "sm-a-2"];
 const HEALTHY: [&str; 3] = [""; 3];
@@ -312,6 +312,28 @@ fn a_returning_operator_reports_each_election_with_its_own_outage() {
              connections. The voters elected it after 700 ms without writes."
         ]
     );
+}
+
+#[test]
+fn an_election_that_is_claimed_already_is_still_described() {
+    let claimed = plan("", HEALTHY, |it| {
+        it.elect(1, ElectionCause::Crashed, 20_000);
+        it.claim_transfer();
+    });
+    let start = claimed.groups[0].recorded_election.as_ref().unwrap();
+    assert_eq!(
+        (start.old.clone(), start.old_epoch),
+        (Some(name(0)), Epoch(1))
+    );
+    assert_eq!((start.new.clone(), start.epoch), (name(1), Epoch(2)));
+    assert_eq!(plan("", HEALTHY, |_| {}).groups[0].recorded_election, None);
+}
+
+#[test]
+fn a_new_operator_does_not_call_a_silent_instance_starting() {
+    let silent = ", never_answered: true, predates_operator: true, running: 20000, missed: 80";
+    let unheard = voters("", ["", "", silent]);
+    assert_ne!(unheard.status.members[2].role, "starting");
 }
 
 #[test]

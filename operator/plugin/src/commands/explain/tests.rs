@@ -215,3 +215,22 @@ fn the_work_on_a_member_is_named_as_in_pika() {
         assert!(text.contains(word), "{text}");
     }
 }
+
+#[test]
+fn the_events_of_a_failover_do_not_repeat_its_headline() {
+    let mut snapshot = snapshot();
+    let headline = report().headline();
+    snapshot.last_failover_report = Some(report());
+    snapshot.events =
+        Vec::from(
+            ["FailoverServed", "FailoverRestored"].map(|reason| EventSnapshot {
+                at: "2026-11-21T11:00:00.000Z".into(),
+                severity: "Normal".into(),
+                reason: reason.into(),
+                message: headline.clone(),
+            }),
+        );
+    let text = render(&snapshot);
+    assert_eq!(text.matches(&headline).count(), 1, "{text}");
+    assert!(text.contains("FailoverRestored"), "{text}");
+}
