@@ -120,6 +120,26 @@ pub(crate) struct Node {
     pub(crate) expected_at: Mutex<Option<Instant>>,
 }
 
+/// Fails if the configuration names none of the stored nodes. Those would take a copy of this node for its original.
+fn check_not_copied(config: &HubConfig, storage: &Storage) -> anyhow::Result<()> {
+    let nodes = storage
+        .chosen()
+        .map(|it| it.registry.nodes)
+        .unwrap_or_default();
+    let Some(own) = nodes.get(&storage.node()).filter(|_| nodes.len() > 1) else {
+        return Ok(());
+    };
+    let is_named =
+        |it: &HubNode| it.address == config.address || config.nodes.contains(&it.address);
+    anyhow::ensure!(
+        nodes.values().any(is_named),
+        "`floyd-path` belongs to the node {}, and `floyd-servers` names no node of its hub; if it is a copy, \
+         empty it, and ADD the members to the new hub",
+        own.address
+    );
+    Ok(())
+}
+
 impl Node {
     /// Opens the files of the node.
     pub(crate) fn open(
@@ -128,6 +148,7 @@ impl Node {
         frontend: &Arc<Frontend>,
     ) -> anyhow::Result<Arc<Self>> {
         let storage = Storage::open(&config.path.join(FILE), Machine::default().disk)?;
+        check_not_copied(&config, &storage)?;
         Ok(Arc::new(Self {
             config,
             instance: Arc::clone(instance),

@@ -1,7 +1,10 @@
 //! `tandem hub` after lost disks, and with members that its log cannot serve.
 
+use std::process::Command;
+
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
+use tandem_e2e::process::output_of;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, ports};
 use tandem_proto::ServerId;
@@ -151,4 +154,25 @@ fn the_log_directory_is_created_and_the_log_is_rolled() -> Result<()> {
     wait_for("a rolled log", TIMEOUT, || {
         Ok(rolled.exists().then_some(()))
     })
+}
+
+#[test]
+fn the_copy_of_a_node_does_not_join_the_hub_of_its_original() -> Result<()> {
+    let _story = Story::begin();
+    let mut hub = Hub::start(3, None)?;
+    hub.nodes[0].stop()?;
+    let (own_port, sdk_port) = (ports::free()?.to_string(), ports::free()?.to_string());
+    let options = [("floyd-local-port", &*own_port), ("sdk-port", &sdk_port)];
+    let mut copy = Server::prepare_hub_node(ports::free()?, &options)?;
+    output_of(
+        Command::new("cp")
+            .arg("-aT")
+            .args([hub.nodes[0].data(), copy.data()]),
+    )?;
+    let output = copy.run_to_its_end()?;
+    assert!(
+        output.contains(&hub.addresses[0]) && output.contains("copy"),
+        "{output}"
+    );
+    Ok(())
 }
