@@ -343,7 +343,7 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
         .is_some_and(|user| user != DEFAULT_USER);
     if has_user && config.link_secret.is_none() {
         warnings.push(
-            "`masteruser` applies only to a primary that is a Redis; between Tandem servers, set the \
+            "`masteruser` does not apply to the links between Tandem servers; set the \
              same `link-secret` on both, or `masterauth` to the primary's `requirepass`"
                 .to_owned(),
         );

@@ -492,8 +492,8 @@ impl Config {
         (self.sync_window_bytes * records / WINDOW_RECORDS).max(1)
     }
 
-    /// Returns the arguments of `AUTH` for a primary that is a Redis; none without a password.
-    pub fn redis_credentials(&self) -> Vec<Secret> {
+    /// Returns the arguments of `AUTH` for the client port of another server; none without a password.
+    pub fn master_credentials(&self) -> Vec<Secret> {
         let user = self.masteruser.as_deref().and_then(Secret::new);
         let user = user.filter(|_| self.masterauth.is_some());
         user.into_iter().chain(self.masterauth.clone()).collect()

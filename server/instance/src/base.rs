@@ -9,6 +9,7 @@ pub mod live;
 pub mod log_limiter;
 pub mod machine;
 pub mod memory;
+pub(crate) mod names;
 pub mod plaintext;
 pub mod publication;
 pub mod random;

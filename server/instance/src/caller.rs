@@ -141,13 +141,32 @@ impl Caller {
         };
         let Target { host, port } = &self.target;
         let socket = socket::dial(instance, host, *port, is_encrypted).await?;
-        let password = self
-            .password
-            .clone()
-            .or_else(|| instance.password_of(&self.target));
-        let password = password.as_ref().map(Secret::expose);
         let connection = Connection::new(socket).with_reply_bytes_max(self.reply_bytes_max);
         let connection = self.connection.insert(connection);
+        let own_password = self.password.clone();
+        let own_password = own_password.or_else(|| instance.peer_password(&self.target));
+        if own_password.is_none() && log_in_as_user(instance, connection, timeout).await? {
+            return connection.call(args, timeout).await;
+        }
+        let password = own_password.or_else(|| instance.config.read().masterauth.clone());
+        let password = password.as_ref().map(Secret::expose);
         connection.call_with_password(password, args, timeout).await
+    }
+}
+
+/// Logs in as `masteruser`, and returns whether that has succeeded. The user may exist only on a Redis that is imported.
+async fn log_in_as_user(
+    instance: &Instance,
+    connection: &mut Connection,
+    timeout: Duration,
+) -> Result<bool, Error> {
+    let credentials = instance.config.read().master_credentials();
+    let [user, password] = &credentials[..] else {
+        return Ok(false);
+    };
+    let login = ["AUTH", user.expose(), password.expose()];
+    match connection.call(&login, timeout).await {
+        Err(Error::Refused(_)) => Ok(false),
+        outcome => outcome.map(|_| true),
     }
 }

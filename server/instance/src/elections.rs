@@ -11,6 +11,8 @@ use tokio::sync::Notify;
 #[derive(Debug, Default)]
 pub struct Elections {
     pub report: Mutex<Report, order::Innermost>,
+    /// Why a voter in `sync-voters` that has no charter does not lead or follow.
+    pub wait: Mutex<Option<String>, order::Innermost>,
     /// Notified when the elector should not wait for its next tick.
     pub news: Notify,
     /// Whether the instance has given up its role for a reason that an election would not remove.

@@ -3,6 +3,7 @@
 
 use crate::clock::StoredClock;
 use crate::earlier::files::one_or_several;
+use crate::home::Home;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
@@ -136,6 +137,15 @@ pub struct Meta {
     /// Peers of the group's primary, which this instance takes over if it is elected.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub group_peers: Vec<Peer>,
+    /// The address in `sync-voters` at which this directory has last run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listed_address: Option<Target>,
+    /// The place where this directory has last run, unless that was under an operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub home: Option<Home>,
+    /// Whether it is a copy that must not connect to other clusters until a command enables that.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub suspends_duplication: bool,
     /// Saved state of the clock.
     #[serde(default)]
     pub clock: Option<StoredClock>,

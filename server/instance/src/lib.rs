@@ -10,6 +10,7 @@
 )]
 #![deny(clippy::print_stderr, reason = "panics when it cannot be written")]
 
+mod addresses;
 pub mod base;
 pub mod boot;
 pub mod caller;
@@ -24,6 +25,7 @@ mod elections;
 mod filling;
 pub mod freshness;
 mod group_lag;
+mod home;
 pub mod identity;
 pub mod import_state;
 pub mod log_progress;

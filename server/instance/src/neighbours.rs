@@ -14,9 +14,9 @@ pub struct SharedNeighbours {
 }
 
 impl SharedNeighbours {
-    pub(crate) fn new(stored: Vec<Neighbour>) -> Self {
+    pub(crate) fn new(stored: Vec<Neighbour>, listed: Vec<Address>) -> Self {
         Self {
-            table: Mutex::new(Neighbours::resume(stored)),
+            table: Mutex::new(Neighbours::resume(stored).listing(listed)),
             news: watch::Sender::new(()),
             review_wanted: Notify::new(),
         }

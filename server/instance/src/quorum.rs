@@ -6,7 +6,7 @@ use crate::state::Instance;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::{AppendFsync, BootRole};
-use tandem_link::quorum::Gate;
+use tandem_link::quorum::{Gate, call_timeout_for};
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{QuorumStatus, Term};
 
@@ -33,6 +33,15 @@ impl Instance {
         all.filter(|it| it.server_id == server_id)
             .map(|it| it.instance_id)
             .collect()
+    }
+
+    /// Returns the timeout of a request to another voter, which follows from the election timeout.
+    pub fn call_timeout(&self) -> Duration {
+        let configured = self.config.read().election_timeout;
+        let configured_ms = configured.filter(|_| self.has_listed_voters());
+        let configured_ms = configured_ms.unwrap_or_default().as_millis() as u64;
+        let stored_ms = self.quorum.timing().election_timeout_ms;
+        Duration::from_millis(call_timeout_for(stored_ms.max(configured_ms)))
     }
 
     /// Returns how long clients wait for a majority.

@@ -1,15 +1,20 @@
-//! The [`Routing`] of the `rw-port`, shared between threads.
+//! The [`Routing`] of the `rw-port`, shared between threads. Without that port, the client port may take its place.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tandem_config::Config;
 use tandem_link::role::RoleMachine;
 use tandem_link::routing::{Phase, Routing};
 use tandem_lock::Mutex;
-use tandem_proto::Address;
 use tandem_proto::status::{Route, RwStatus};
+use tandem_proto::{Address, Epoch};
 use tokio::sync::watch;
 
 use crate::base::machine::uptime_ms;
+
+/// Time for which a client may still arrive because it was told that this instance is the primary. It is the largest age
+/// of a Sentinel's view, and covers the connections that have waited for a process that hung.
+pub const LATE_ARRIVAL_MS: u64 = 1_000;
 
 /// Where a new connection to the port goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,13 +50,21 @@ pub struct SharedRouting {
     serves: AtomicBool,
     /// Whether clients are refused, because another cluster is the writer. The routing goes on regardless.
     refuses: AtomicBool,
+    /// Whether clients are sent to the client port of the primary, and stay until it closes their connections.
+    names_client_port: bool,
+    /// See [`is_former_client`](Self::is_former_client); 0 on a primary.
+    former_clients_until_ms: AtomicU64,
+    /// See [`is_newcomer`](Self::is_newcomer).
+    is_newcomer: AtomicBool,
+    started_ms: u64,
     destination: watch::Sender<Destination>,
     /// Each lingering connection has a receiver, and ends at the next change.
     releases: watch::Sender<()>,
 }
 
 impl SharedRouting {
-    pub(crate) fn new(routing: Routing) -> Self {
+    pub(crate) fn new(routing: Routing, config: &Config, epoch: Epoch) -> Self {
+        let is_announced = config.sentinel_port != 0 || !config.sync_voters.is_empty();
         Self {
             state: Mutex::new(RoutingState {
                 routing,
@@ -63,6 +76,10 @@ impl SharedRouting {
             port: OnceLock::new(),
             serves: AtomicBool::new(false),
             refuses: AtomicBool::new(false),
+            names_client_port: is_announced && config.rw_port.is_none(),
+            former_clients_until_ms: AtomicU64::new(0),
+            is_newcomer: AtomicBool::new(epoch == Epoch::NONE && !config.sync_voters.is_empty()),
+            started_ms: uptime_ms(),
             destination: watch::Sender::new(Destination::Undecided),
             releases: watch::Sender::new(()),
         }
@@ -79,8 +96,35 @@ impl SharedRouting {
     /// Applies a change of role. The role is read under the lock, so that a late call cannot restore an earlier one.
     pub(crate) fn mirror_role(&self, machine: &RoleMachine) {
         let mut state = self.state.lock();
-        state.may_serve = machine.role().may_serve();
+        let may_serve = machine.role().may_serve();
+        if may_serve {
+            self.former_clients_until_ms.store(0, Ordering::SeqCst);
+        } else if state.may_serve && self.names_client_port {
+            let until_ms = uptime_ms() + LATE_ARRIVAL_MS;
+            self.former_clients_until_ms
+                .store(until_ms, Ordering::SeqCst);
+        }
+        state.may_serve = may_serve;
         self.publish(&mut state);
+    }
+
+    /// Applies the epoch of the group. After the first one, a newcomer may have the address of a former primary.
+    pub(crate) fn mirror_epoch(&self, epoch: Epoch) {
+        if epoch == Epoch::NONE || !self.is_newcomer() {
+            return;
+        }
+        if epoch > Epoch::FIRST {
+            let until_ms = (uptime_ms() + 1).max(self.started_ms + LATE_ARRIVAL_MS);
+            self.former_clients_until_ms
+                .store(until_ms, Ordering::SeqCst);
+        }
+        self.is_newcomer.store(false, Ordering::SeqCst);
+    }
+
+    /// Whether this is a listed voter with a new directory that has not joined its group yet.
+    #[inline]
+    pub fn is_newcomer(&self) -> bool {
+        self.is_newcomer.load(Ordering::SeqCst)
     }
 
     /// Begins or ends the departure of a primary, during which new connections wait.
@@ -125,6 +169,33 @@ impl SharedRouting {
     #[inline]
     pub fn serves(&self) -> bool {
         self.serves.load(Ordering::Acquire)
+    }
+
+    /// Whether a connection that was opened at this uptime may mistake this instance for the primary that it has been.
+    #[inline]
+    pub fn is_former_client(&self, opened_ms: u64) -> bool {
+        opened_ms < self.former_clients_until_ms()
+    }
+
+    /// Whether such a connection was opened after the role was lost.
+    pub fn is_late_arrival(&self, opened_ms: u64) -> bool {
+        opened_ms + LATE_ARRIVAL_MS > self.former_clients_until_ms()
+    }
+
+    /// Returns the uptime from which connections are not those of [former clients](Self::is_former_client).
+    #[inline]
+    pub fn former_clients_until_ms(&self) -> u64 {
+        self.former_clients_until_ms.load(Ordering::SeqCst)
+    }
+
+    /// Whether this primary has clients that it closes when it leaves.
+    pub fn has_clients(&self) -> bool {
+        self.names_client_port || self.is_open()
+    }
+
+    /// Whether this primary is leaving, and closes the clients of its client port.
+    pub fn drains_client_port(&self) -> bool {
+        self.names_client_port && self.state.lock().leaving > 0
     }
 
     /// Whether clients are refused, because another cluster is the writer.

@@ -4,7 +4,9 @@ use crate::base::plaintext::opens_with_handshake;
 use crate::base::tls::LinkTls;
 use crate::state::Instance;
 use std::io;
+use std::net::{IpAddr, SocketAddr};
 use tokio::net::TcpStream;
+use tokio::net::lookup_host;
 use tokio_rustls::{TlsAcceptor, TlsStream};
 use tokio_util::either::Either;
 
@@ -58,7 +60,7 @@ pub async fn dial(
     is_encrypted: bool,
 ) -> io::Result<Socket> {
     let certificates = is_encrypted.then(|| certificates(instance)).transpose()?;
-    let socket = tandem_client::connect((host, port)).await?;
+    let socket = connect(instance, host, port).await?;
     let Some(certificates) = certificates else {
         return Ok(Either::Left(socket));
     };
@@ -66,4 +68,35 @@ pub async fn dial(
     Ok(Either::Right(
         session.map_err(|error| failed(&error))?.into(),
     ))
+}
+
+/// Opens a TCP connection. A name in `sync-voters` is looked up in the background, so that no election waits for that.
+async fn connect(instance: &Instance, host: &str, port: u16) -> io::Result<TcpStream> {
+    let is_listed = instance
+        .config
+        .read()
+        .sync_voters
+        .iter()
+        .any(|it| it.host == host);
+    if !is_listed || host.parse::<IpAddr>().is_ok() {
+        return tandem_client::connect((host, port)).await;
+    }
+    let name = host.to_owned();
+    let look_up = async move { Ok(lookup_host((name, 0)).await?.map(|it| it.ip()).collect()) };
+    let mut ips = instance.names.resolve(host, look_up).await?;
+    // Debian maps the name of a machine to 127.0.1.1, at which its server need not listen.
+    if ips.iter().all(IpAddr::is_loopback) {
+        ips.extend(bound_at(instance, port));
+    }
+    let addresses: Vec<SocketAddr> = ips.into_iter().map(|ip| (ip, port).into()).collect();
+    tandem_client::connect(&addresses[..]).await
+}
+
+/// Returns the addresses at which this instance listens on a port.
+fn bound_at(instance: &Instance, port: u16) -> Vec<IpAddr> {
+    let config = instance.config.read();
+    if port != config.client_port() && port != config.link_port() {
+        return Vec::new();
+    }
+    config.bind.iter().map(|it| it.ip).collect()
 }

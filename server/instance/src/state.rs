@@ -3,6 +3,7 @@
 use crate::base::background::{Background, Task, Work};
 use crate::base::machine::{Machine, uptime_ms};
 use crate::base::memory::Pressure;
+use crate::base::names::Names;
 use crate::base::random::random_hex;
 use crate::base::tls::Tls;
 use crate::catalog::StoredCatalog;
@@ -72,9 +73,13 @@ pub struct Instance {
     pub routing: SharedRouting,
     /// Addresses and cards of the other instances.
     pub neighbours: SharedNeighbours,
+    /// The IP addresses of the hosts in `sync-voters`.
+    pub(crate) names: Names,
     /// State of quorum mode.
     pub quorum: Arc<Quorum>,
     pub elections: Elections,
+    /// Why the process has to end.
+    pub failure: tokio::sync::SetOnce<String>,
     /// Held during a promotion in quorum mode.
     pub promoting: tokio::sync::Mutex<()>,
     /// The setting `quorum-timeout`; 0 if it is not set.
@@ -111,7 +116,7 @@ impl Instance {
     /// Loads the identity from `directory`, or creates it.
     pub fn new(
         store: Store,
-        config: Config,
+        mut config: Config,
         machine: Machine,
         directory: &Path,
     ) -> io::Result<Arc<Self>> {
@@ -126,6 +131,7 @@ impl Instance {
             meta
         };
         meta.deployment = Some(deployment_name().unwrap_or_default());
+        super::addresses::settle(&file, &mut meta, &mut config, &store, directory)?;
         // Only a policy that is already configured at this start can be a leftover.
         meta.may_evict |= config.eviction.policy.order().is_none() || config.eviction.maxdata > 0;
         let latest = |database: &Arc<Database>| {
@@ -141,15 +147,18 @@ impl Instance {
         let quorum = Arc::new(quorum);
         let clock = InstanceClock::begin(machine.clocks, meta.clock.as_ref(), ms_of(latest));
         let routing = Routing::resume(meta.instance_id.clone(), meta.route.clone());
+        let listed = config.sync_voters.clone();
         let instance = Arc::new(Self {
             // Only the operator sets this port.
             tenure: SharedTenure::new(config.rw_port.is_some()),
             expects_failover: AtomicBool::new(config.rw_port.is_some()),
             freshness: Freshness::default(),
-            routing: SharedRouting::new(routing),
+            routing: SharedRouting::new(routing, &config, meta.epoch),
             role: RoleMachine::new(id, meta.role, Arc::clone(&quorum)),
+            names: Names::default(),
             quorum,
             elections: Elections::default(),
+            failure: tokio::sync::SetOnce::new(),
             promoting: tokio::sync::Mutex::default(),
             quorum_timeout_ms: AtomicU64::default(),
             applying_since_ms: AtomicU64::default(),
@@ -172,7 +181,7 @@ impl Instance {
             swapping: Mutex::default(),
             has_members: AtomicBool::default(),
             writer_tag: AtomicU32::default(),
-            neighbours: SharedNeighbours::new(meta.neighbours.clone()),
+            neighbours: SharedNeighbours::new(meta.neighbours.clone(), listed),
             meta: RwLock::new(meta),
             reserve: OnceLock::new(),
             file,
@@ -371,6 +380,7 @@ impl Instance {
             .store(meta.members.len() > 1, Ordering::Relaxed);
         let is_alone = meta.siblings.is_empty() && meta.peers.is_empty();
         self.tenure.set_replaceable(!is_alone);
+        self.routing.mirror_epoch(meta.epoch);
     }
 
     pub fn bump(&self) {
@@ -490,6 +500,9 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         writes_set_aside_ms: None,
         neighbours: Vec::new(),
         group_peers: Vec::new(),
+        listed_address: None,
+        home: None,
+        suspends_duplication: false,
         clock: None,
         databases: Vec::new(),
         lost_databases: std::collections::BTreeSet::new(),

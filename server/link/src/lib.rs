@@ -58,6 +58,7 @@ pub mod quorum;
 pub mod reservations;
 pub mod role;
 pub mod routing;
+pub mod run;
 pub mod shards;
 pub mod tenure;
 

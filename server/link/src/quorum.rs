@@ -27,11 +27,13 @@ mod campaign;
 mod candidacy;
 mod charter;
 mod doubt;
+mod durability;
 mod leader;
 mod leadership;
 mod lease;
 #[cfg(test)]
 mod model;
+mod rest;
 mod standing;
 mod state;
 mod steering;
@@ -39,9 +41,12 @@ mod step_down;
 mod tally;
 
 pub use barrier::{Barrier, Passage};
-pub use candidacy::{Action, Answer, BALLOT_TIMEOUT_MS, Candidacy, Defeat, Event, Nomination};
+pub use candidacy::{
+    Action, Answer, CALL_TIMEOUT_MS_MIN, Candidacy, Defeat, Event, Nomination, call_timeout_for,
+};
 pub(crate) use leader::{Holding, VoterReport};
 pub use lease::Lease;
+pub use rest::Rest;
 pub use standing::{Standing, StandingFile};
 pub use state::{BEACON_PERIOD_MS, Gate, LEASE_MS, Quorum, QuorumError};
 pub use step_down::{DRAIN_MS, Departure, STEP_DOWN_MS, StepDown};

@@ -1,6 +1,7 @@
 //! The start of a link, on both sides.
 
 pub mod authenticate;
+pub(crate) mod copies;
 pub mod lost;
 pub mod messages;
 pub(crate) mod rivals;

@@ -14,9 +14,12 @@
 pub mod charter;
 pub mod elector;
 mod fitness;
+mod founding;
 pub mod listed;
 pub mod membership;
+pub mod obstacle;
 pub mod promotion;
 mod request;
+pub mod rest;
 pub mod resume;
 pub mod step_down;

@@ -15,5 +15,6 @@ pub mod scan;
 pub(crate) mod seen_messages;
 mod shard_member;
 pub mod shared;
+pub(crate) mod spares;
 pub mod upstream;
 pub(crate) mod voter_links;

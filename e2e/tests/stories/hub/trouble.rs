@@ -10,7 +10,7 @@ use tandem_e2e::story::{Server, Story, ports, scaled, wait_until_equal};
 use tandem_proto::ServerId;
 use tandem_support::tier::assert_within;
 
-use super::star::Star;
+use super::star::{HUB_ID, Star};
 use crate::durability::{ballast, fill, flip, on_small_disk};
 use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, wait_for_value};
 
@@ -130,6 +130,10 @@ fn the_clone_of_a_member_stops() -> Result<()> {
     star.wait_until_streaming()?;
     clone.start_again()?;
     let both = [star.member(2), clone.instance()];
+    // It has forgotten the hub, so it takes a mistaken command to connect it.
+    ensure!(both[1].status()?.links.is_empty(), "the clone has a link");
+    let (port, id) = (star.hub.port().to_string(), HUB_ID.to_string());
+    both[1].ask::<String>(&["TANDEM", "PEERS", "127.0.0.1", &port, &id])?;
     wait_for("one of the two to stop", TIMEOUT, || {
         let writable = [both[0].status()?.writable, both[1].status()?.writable];
         Ok((writable == [true, false]).then_some(()))

@@ -7,7 +7,7 @@ use super::health::Health;
 use super::memory::Memory;
 use super::notice::{Activity, Notice, Readiness, Reply, Stance};
 use super::order::Order;
-use super::peers::{Contact, Peers, call_timeout_ms};
+use super::peers::{Contact, Peer, Peers, call_timeout_ms};
 use super::prevote::{Obstacle, Poll};
 use super::stalls::Stalls;
 use super::watch::{Opinion, Watch, cause_of, is_link_quiet, rival};
@@ -30,6 +30,10 @@ pub struct Report {
     pub restored: Option<String>,
     /// See [`QuorumStatus::obstacle`].
     pub obstacle: Option<String>,
+    /// Whether a majority answers, but may have lost acknowledged writes.
+    pub is_in_doubt: bool,
+    /// Whether no majority answers that could elect.
+    pub lacks_majority: bool,
     /// The time that recent stalls add to the election timeout.
     pub grace_ms: u64,
 }
@@ -215,8 +219,28 @@ impl Elector {
             elections: self.chronicle.elections.clone(),
             restored: self.witness.evidence.clone(),
             obstacle: self.obstacle.map(|it| it.to_string()),
+            is_in_doubt: self.obstacle == Some(Obstacle::NoCover),
+            lacks_majority: self.obstacle == Some(Obstacle::NoMajority),
             grace_ms: self.grace_ms,
         }
+    }
+
+    /// Whether this instance misses its leader, or as the leader its majority.
+    pub fn is_canvassing(&self) -> bool {
+        self.canvass_ms.is_some()
+    }
+
+    /// Returns the instances with which this one may soon hold an election.
+    pub fn partners(&self) -> Vec<InstanceId> {
+        if !self.is_canvassing() || self.stance.leads().is_some() {
+            return Vec::new();
+        }
+        let answering = self
+            .peers
+            .all()
+            .filter(|it| it.contact == Contact::Answered);
+        let notices = answering.filter_map(|it| it.notice.as_ref());
+        notices.map(|it| it.id.clone()).collect()
     }
 
     fn receive(&mut self, facts: &Facts, notice: Notice) {
@@ -296,6 +320,8 @@ impl Elector {
         stance.ballot.is_doubtful |= self.witness.doubt.is_some();
         if facts.vitals.is_leaving {
             stance.readiness = Readiness::Leaving;
+        }
+        if facts.vitals.is_leaving || facts.vitals.must_yield {
             stance.successor = self.successor(facts);
         }
         if stance != self.stance {
@@ -396,6 +422,10 @@ impl Elector {
             _ if self.witness.doubt.is_some() => Err(Obstacle::Incomplete),
             // A candidate that keeps failing must not keep the first place.
             _ if self.defeats > 0 => Ok(Readiness::Reluctant),
+            // It would have to collect an unknown amount, perhaps by a full resync.
+            _ if !self.watch.was_voting && facts.office.is_none() && poll.is_behind() => {
+                Ok(Readiness::Reluctant)
+            }
             _ => Ok(readiness),
         }
     }
@@ -479,7 +509,15 @@ impl Elector {
 
         let nomination = poll.nomination(cause);
         tracing::info!(epoch = %nomination.epoch, ?cause, delay_ms, "standing for election");
-        self.chronicle.note_candidacy(nomination.epoch, cause);
+        let leader = self.peers.get(&facts.promised_to).and_then(Peer::stance);
+        let has_yielded = cause == ElectionCause::Shutdown
+            && leader.is_some_and(|it| it.readiness != Readiness::Leaving);
+        let recorded = if has_yielded {
+            ElectionCause::Unfit
+        } else {
+            cause
+        };
+        self.chronicle.note_candidacy(nomination.epoch, recorded);
         self.bid = Bid::Standing;
         Some(Order::Stand(nomination))
     }

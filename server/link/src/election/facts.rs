@@ -40,12 +40,16 @@ pub struct Vitals {
     pub stalled_ms: u64,
     /// Whether the volume is full or a file is damaged. Such a voter stands last.
     pub is_impaired: bool,
+    /// Whether the volume is full, and no operator will react. As the leader, the instance names a successor.
+    pub must_yield: bool,
     /// Whether any candidacy runs here, or the instance steps down for that of another one.
     pub is_promoting: bool,
     /// Whether the process is about to end. It does not stand, and as the leader it names a successor.
     pub is_leaving: bool,
     /// Whether the instance must neither stand nor follow. It still votes.
     pub is_held: bool,
+    /// Whether the instance must not stand, but may follow.
+    pub only_follows: bool,
 }
 
 /// The term that an instance leads.

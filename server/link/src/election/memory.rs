@@ -1,6 +1,6 @@
 //! The file `elections.json`. It is written in the background, and an instance can do without it.
 
-use crate::session::endpoint::is_same_process;
+use crate::run::is_same_process;
 use crate::session::hearing::Hearing;
 use crate::session::milestone::Milestone;
 use serde::{Deserialize, Serialize};

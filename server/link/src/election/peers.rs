@@ -2,8 +2,8 @@
 
 use super::facts::{Facts, TICK_MS};
 use super::notice::{Notice, Stance};
-use crate::quorum::BALLOT_TIMEOUT_MS;
-use crate::session::endpoint::is_same_process;
+use crate::quorum::call_timeout_for;
+use crate::run::is_same_process;
 use std::collections::BTreeMap;
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{ELECTORS_MAX, Term};
@@ -65,7 +65,7 @@ impl Peer {
 }
 
 pub(super) fn call_timeout_ms(facts: &Facts) -> u64 {
-    facts.timeout_ms().clamp(BALLOT_TIMEOUT_MS, ROUTINE_MS)
+    call_timeout_for(facts.timeout_ms())
 }
 
 #[derive(Debug, Default)]

@@ -108,7 +108,7 @@ impl<'a> Poll<'a> {
             Err(Obstacle::Paused)
         } else if is_unwanted && !has_led {
             Err(Obstacle::Priority)
-        } else if facts.vitals.is_held || facts.vitals.is_leaving {
+        } else if facts.vitals.is_held || facts.vitals.only_follows || facts.vitals.is_leaving {
             Err(Obstacle::Held)
         } else if matches!(ailment, Some(Ailment::Disk | Ailment::Workers)) {
             Err(Obstacle::Ailing)
@@ -119,6 +119,16 @@ impl<'a> Poll<'a> {
         } else {
             Ok(Readiness::Ready)
         }
+    }
+
+    /// Whether a voter that could stand, and has lost nothing, has records of the same term that this instance lacks.
+    pub(super) fn is_behind(&self) -> bool {
+        self.confirmed().any(|it| {
+            it.stance.readiness >= Readiness::Reluctant
+                && !it.stance.ballot.is_doubtful
+                && it.stance.ballot.synced == self.facts.ballot.synced
+                && it.records > self.facts.records
+        })
     }
 
     /// The pre-vote: counts the ballots of the voters that back no other instance, as the candidacy would.

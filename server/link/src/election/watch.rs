@@ -4,7 +4,7 @@ use super::facts::Facts;
 use super::health::isolation_ms;
 use super::notice::Notice;
 use super::peers::{Contact, Peer, Peers};
-use crate::session::hearing::Ailment;
+use crate::session::hearing::{Ailment, Stage};
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{ElectionCause, Term};
 
@@ -39,6 +39,8 @@ pub(super) struct Watch {
     silent_ms: u64,
     /// Since when the leader has reported that it is isolated.
     isolated_ms: Option<u64>,
+    /// Whether this process had caught up on its last link.
+    pub(super) was_voting: bool,
 }
 
 impl Watch {
@@ -56,6 +58,7 @@ impl Watch {
         }
         if let Some(link) = facts.link {
             self.heard_ms = self.heard_ms.max(link.heard_ms);
+            self.was_voting = link.stage == Stage::Voting;
         }
         self.silent_ms = self.silent_ms.max(self.heard_ms);
 

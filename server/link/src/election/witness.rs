@@ -7,7 +7,7 @@
 use super::facts::{Facts, LogEnd};
 use super::memory::add_milestone;
 use crate::Rule;
-use crate::session::endpoint::is_same_process;
+use crate::run::is_same_process;
 use crate::session::hearing::Stage;
 use crate::session::milestone::{Extent, Milestone};
 use std::collections::BTreeMap;

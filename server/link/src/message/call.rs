@@ -36,16 +36,18 @@ impl Call {
         }
     }
 
-    /// Whether it asks for the status, and comes from the data set of the instance with this card.
+    /// Whether it asks for the status, and comes from the data set or the listed voters of the instance with this card.
     pub fn asks_status_of(&self, own: &Card) -> bool {
-        self.to.is_none() && self.body.as_deref() == Some(STATUS) && self.card.shares_data_with(own)
+        let is_known = self.card.shares_data_with(own) || self.card.is_listed_with(own);
+        self.to.is_none() && self.body.as_deref() == Some(STATUS) && is_known
     }
 
     /// Returns the request, if it is meant for the instance with this card and comes from its group.
     pub fn request_for(&self, own: &Card) -> Option<&str> {
         let is_meant = self.to.as_ref() == Some(&own.instance_id);
         let is_of_group = self.card.shares_data_with(own) && self.card.server_id == own.server_id;
-        (is_meant && is_of_group).then_some(self.body.as_deref()?)
+        let is_known = is_of_group || self.card.is_listed_with(own);
+        (is_meant && is_known).then_some(self.body.as_deref()?)
     }
 
     /// Appends the call as one frame.

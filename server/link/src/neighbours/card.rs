@@ -1,6 +1,7 @@
 //! The description that an instance gives of itself, and the part of it that others store.
 
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use tandem_proto::admin::Peer;
 use tandem_proto::status::Route;
 use tandem_proto::status::quorum::Term;
@@ -41,7 +42,7 @@ pub struct Card {
     pub deployment: String,
     /// Server id of its group.
     pub server_id: ServerId,
-    /// Random id of its process.
+    /// Random id of its process. After 0.2.0, it belongs to the same process as the runs of its links.
     pub run: u64,
     /// Orders the cards of one process, from 1.
     pub serial: u64,
@@ -63,6 +64,8 @@ pub struct Card {
     pub peers: Vec<Peer>,
     /// Whether it answers a call for its status. Releases up to 0.2.0 do not.
     pub tells_status: bool,
+    /// Its `sync-voters`.
+    pub voters: BTreeSet<Address>,
     /// The other instances of its group.
     pub group: Vec<Neighbour>,
 }
@@ -77,6 +80,15 @@ impl Card {
     /// Whether both instances belong to the same data set and deployment.
     pub fn shares_data_with(&self, other: &Self) -> bool {
         self.cluster_id == other.cluster_id && self.deployment == other.deployment
+    }
+
+    /// Whether both are configured as voters of one group. A new one still has a data set of its own.
+    pub fn is_listed_with(&self, other: &Self) -> bool {
+        let ids = [self.server_id, other.server_id];
+        !self.voters.is_empty()
+            && self.voters == other.voters
+            && self.deployment == other.deployment
+            && (ids[0] == ids[1] || ids.contains(&ServerId::NONE))
     }
 
     /// Whether all hosts are well-formed. They end up in files and replies.

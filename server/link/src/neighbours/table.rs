@@ -3,9 +3,13 @@
 //! A known address is replaced only when the instance has answered at another one. Everything else is a *hint*: the
 //! source address of a call, the list of a third instance, the word of the operator. So outdated knowledge costs one
 //! call, and never displaces better knowledge.
+//!
+//! A copy of a data directory has the id of its original. So an address in `sync-voters` *pins* the instance that answers
+//! there: no other process counts under that id until another instance has taken the address.
 
 use super::attempt::Attempt;
 use super::card::{Card, Neighbour};
+use crate::run::is_same_process;
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::{Address, InstanceId, ServerId};
 
@@ -21,8 +25,6 @@ const FORGET_MS: u64 = 60_000;
 /// The reasons to call, besides a changed card.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Search {
-    /// The addresses in `sync-voters`. They take precedence over other addresses of the same instances.
-    pub listed: Vec<Address>,
     /// The addresses of the primary and of the group's peers.
     pub sources: Vec<Address>,
     /// The groups whose primary a link has lost.
@@ -40,6 +42,10 @@ struct Entry {
     missing_since_ms: Option<u64>,
     /// The address from which it has called since its last answer.
     called_from: Option<Address>,
+    /// The process that has last answered at its address.
+    answered_run: Option<u64>,
+    /// Whether another instance has answered at its address since.
+    is_displaced: bool,
 }
 
 impl Entry {
@@ -50,6 +56,8 @@ impl Entry {
             due_ms: 0,
             missing_since_ms: None,
             called_from: None,
+            answered_run: None,
+            is_displaced: false,
         }
     }
 
@@ -60,6 +68,10 @@ impl Entry {
 
     fn is_missing(&self) -> bool {
         self.missing_since_ms.is_some()
+    }
+
+    fn is_present(&self) -> bool {
+        self.card.is_some() && !self.is_missing()
     }
 
     fn is_long_missing(&self, now_ms: u64) -> bool {
@@ -82,7 +94,12 @@ pub struct Neighbours {
     attempts: BTreeMap<Address, Attempt>,
     /// Addresses that are to be called once.
     hints: BTreeSet<Address>,
+    /// The addresses in `sync-voters`.
     listed: Vec<Address>,
+    /// The listed address at which this process has answered.
+    own_address: Option<Address>,
+    /// A listed address at which another process has answered with the id of this one.
+    twin: Option<Address>,
 }
 
 impl Neighbours {
@@ -93,6 +110,58 @@ impl Neighbours {
             neighbours.add(neighbour);
         }
         neighbours
+    }
+
+    /// Adds the addresses in `sync-voters`.
+    #[must_use]
+    pub fn listing(self, listed: Vec<Address>) -> Self {
+        Self { listed, ..self }
+    }
+
+    /// Returns the listed address at which this process has answered.
+    pub fn own_address(&self) -> Option<&Address> {
+        self.own_address.as_ref()
+    }
+
+    /// Returns a listed address at which another process runs with the id of this one.
+    pub fn twin(&self) -> Option<&Address> {
+        self.twin.as_ref()
+    }
+
+    /// Returns the listed address that pins an instance.
+    pub fn pin_of(&self, instance_id: &InstanceId) -> Option<&Address> {
+        let entry = self
+            .entries
+            .get(instance_id)
+            .filter(|it| !it.is_displaced)?;
+        Some(&entry.neighbour.address).filter(|it| self.listed.contains(it))
+    }
+
+    /// Whether a neighbour has answered at this address, and has not stopped.
+    pub fn is_taken(&self, address: &Address) -> bool {
+        let mut present = self.entries.values().filter(|it| it.is_present());
+        present.any(|it| it.neighbour.address == *address)
+    }
+
+    /// Whether a process may act under an id: it has answered at the address that pins the id, or there is none. The runs
+    /// on the links of releases up to 0.2.0 cannot be compared.
+    pub fn vouches_for(&self, instance_id: &InstanceId, run: u64) -> bool {
+        let pinned = self.pin_of(instance_id).and(self.entries.get(instance_id));
+        pinned.is_none_or(|entry| {
+            let is_earlier = entry.card.as_ref().is_some_and(|it| !it.tells_status);
+            entry
+                .answered_run
+                .is_some_and(|it| is_earlier || is_same_process(it, run))
+        })
+    }
+
+    /// Calls a neighbour without a pause, because a process that it may not be has used its id.
+    pub fn verify(&mut self, instance_id: &InstanceId) {
+        if let Some(entry) = self.entries.get_mut(instance_id) {
+            entry.due_ms = 0;
+            let attempt = self.attempts.entry(entry.neighbour.address.clone());
+            attempt.and_modify(Attempt::hurry);
+        }
     }
 
     /// Returns all neighbours, ordered by id.
@@ -172,11 +241,16 @@ impl Neighbours {
 
     /// Returns the addresses to call now. The caller reports the end of each call to [`Self::ended`].
     pub fn due(&mut self, search: &Search, now_ms: u64) -> Vec<Address> {
-        self.listed.clone_from(&search.listed);
         self.forget_replaced(now_ms);
         let mut wanted = self.hints.clone();
         let mut known = BTreeSet::new();
-        for address in search.listed.iter().chain(&search.sources) {
+        for address in &self.listed {
+            known.insert(address);
+            if !self.is_taken(address) && self.own_address.as_ref() != Some(address) {
+                wanted.insert(address.clone());
+            }
+        }
+        for address in &search.sources {
             known.insert(address);
             if self.attempts.get(address).is_none_or(|it| !it.is_answered) {
                 wanted.insert(address.clone());
@@ -221,7 +295,14 @@ impl Neighbours {
             host: host.to_owned(),
             port: card.port,
         };
-        let Some(entry) = self.entry_for(card, &from) else {
+        if self.entry_for(card, &from).is_none() {
+            return false;
+        }
+        if !self.vouches_for(&card.instance_id, card.run) {
+            self.verify(&card.instance_id);
+            return true;
+        }
+        let Some(entry) = self.entries.get_mut(&card.instance_id) else {
             return false;
         };
         let known_serial = entry.serial_in(card.run);
@@ -245,16 +326,23 @@ impl Neighbours {
         for (instance_id, entry) in &mut self.entries {
             if entry.neighbour.address == *at && *instance_id != card.instance_id {
                 entry.miss(now_ms);
+                entry.is_displaced = true;
             }
         }
+        self.twin.take_if(|it| it == at);
+        if card.instance_id == self.card.instance_id {
+            return self.note_own_id(at, card);
+        }
+        if self.pin_of(&card.instance_id).is_some_and(|it| it != at) {
+            return false;
+        }
         let is_told = told_serial == self.card.serial;
-        let known = self.address_of(&card.instance_id);
-        let keeps_listed =
-            known.is_some_and(|it| self.listed.contains(it)) && !self.listed.contains(at);
         let Some(entry) = self.entry_for(card, at) else {
             return false;
         };
-        let has_moved = entry.neighbour.address != *at && !keeps_listed;
+        let is_restarted = entry.answered_run.replace(card.run) != Some(card.run);
+        entry.is_displaced = false;
+        let has_moved = entry.neighbour.address != *at;
         if has_moved {
             tracing::info!(instance = %card.instance_id, address = %at, "found an instance at a new address");
             entry.neighbour.address.clone_from(at);
@@ -277,7 +365,20 @@ impl Neighbours {
                     || !entry.is_long_missing(now_ms)
             });
         }
-        is_news || has_moved
+        is_news || has_moved || is_restarted
+    }
+
+    /// Notes an answer with the id of this instance. Returns whether it came from a listed address.
+    fn note_own_id(&mut self, at: &Address, card: &Card) -> bool {
+        if !self.listed.contains(at) {
+            return false;
+        }
+        if card.run == self.card.run {
+            self.own_address = Some(at.clone());
+        } else {
+            self.twin = Some(at.clone());
+        }
+        true
     }
 
     /// Notes the end of a call. `is_answered` says whether an instance of the data set has answered, even this one.
@@ -285,6 +386,7 @@ impl Neighbours {
         if let Some(attempt) = self.attempts.get_mut(dialled) {
             attempt.end(is_answered, now_ms);
         }
+        self.twin.take_if(|it| it == dialled && !is_answered);
         for entry in self.entries.values_mut() {
             if !is_answered && entry.neighbour.address == *dialled {
                 entry.miss(now_ms);
@@ -335,7 +437,7 @@ impl Neighbours {
         let mut hints = Vec::new();
         for other in card.group.iter().take(GROUP_MAX) {
             match self.entries.get(&other.instance_id) {
-                Some(entry) if entry.card.is_some() && !entry.is_missing() => {}
+                Some(entry) if entry.is_present() => {}
                 None if other.instance_id == self.card.instance_id => {}
                 None if card.is_writing => self.add(other.clone()),
                 _ => hints.push(other.address.clone()),
@@ -352,7 +454,7 @@ impl Neighbours {
             _ => neighbour.address.clone(),
         };
         let entries = self.entries.values();
-        let present = entries.filter(|it| it.card.is_some() && !it.is_missing());
+        let present = entries.filter(|it| it.is_present());
         let taken: BTreeSet<Address> = present.map(|it| place_of(&it.neighbour)).collect();
         let own_group = self.card.server_id;
         self.entries.retain(|_, entry| {

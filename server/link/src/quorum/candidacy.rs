@@ -13,8 +13,14 @@ use crate::Rule;
 use tandem_proto::status::quorum::{Authority, Ballot, Mandate, Term, Voters};
 use tandem_proto::{Code, Epoch, InstanceId, Refusal};
 
-/// Timeout for the ballot of another instance.
-pub const BALLOT_TIMEOUT_MS: u64 = 1_000;
+/// Bounds of the timeout for the answer of another voter.
+pub const CALL_TIMEOUT_MS_MIN: u64 = 1_000;
+const CALL_TIMEOUT_MS_MAX: u64 = 5_000;
+
+/// Returns the timeout for the answer of another voter, such as a ballot, in a group with this election timeout.
+pub fn call_timeout_for(election_timeout_ms: u64) -> u64 {
+    election_timeout_ms.clamp(CALL_TIMEOUT_MS_MIN, CALL_TIMEOUT_MS_MAX)
+}
 
 /// The order to promote an instance. `A` is the address of another one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -237,7 +243,9 @@ impl<A: Clone + PartialEq> Candidacy<A> {
         for (voter, ballot) in self.ballots.drain(..) {
             campaign.add(voter, ballot, now_ms);
         }
-        if campaign.is_won() {
+        // Under a waiver, any further voter may have writes that the others have lost.
+        let awaits_all = self.nomination.authority == Authority::Waiver && self.awaited > 0;
+        if campaign.is_won() && !awaits_all {
             let ids = campaign.sources().map(|(_, ballot)| ballot.id.clone());
             quorum.set_sources(ids.collect());
             let sources = campaign.sources().map(|(voter, _)| voter.clone()).collect();

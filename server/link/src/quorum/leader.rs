@@ -178,28 +178,6 @@ impl Quorum {
         })
     }
 
-    /// Applies a change of `appendfsync`. Must be called before writes are acknowledged without a sync.
-    ///
-    /// A leader stores the boot id of its machine before it counts unsynced records. After a power loss, it then knows
-    /// that it is doubtful.
-    pub fn set_durable(&self, is_durable: bool) -> Result<(), QuorumError> {
-        let was_durable = self.is_durable.swap(is_durable, SeqCst);
-        if was_durable == is_durable {
-            return Ok(());
-        }
-        let _fence = self.fence.write();
-        if !is_durable && let Some(term) = self.leading() {
-            self.change(|standing| {
-                standing.assert_leads(term, &self.id);
-                standing.unsynced_boot = Some(self.boot_id.clone());
-                Ok(())
-            })?;
-        }
-        self.leadership
-            .with_tally(|tally| tally.is_durable = is_durable);
-        Ok(())
-    }
-
     /// Recomputes the commit points after the leader has synced its own logs. Returns whether one has moved.
     pub fn count_synced(&self, store: &Store) -> bool {
         let mut has_moved = false;

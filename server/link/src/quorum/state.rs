@@ -8,7 +8,7 @@ use crate::message::{Lead, Welcome};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use tandem_lock::{Mutex, RwLock, RwLockReadGuard, order};
-use tandem_proto::status::quorum::{Ballot, QuorumStatus, Stamp, Term, Voters};
+use tandem_proto::status::quorum::{Ballot, ElectionTiming, QuorumStatus, Stamp, Term, Voters};
 use tandem_proto::{Epoch, InstanceId};
 use tandem_store::{Lsn, Store};
 
@@ -69,6 +69,15 @@ struct Grant {
     until_ms: u64,
 }
 
+/// The reasons to count only synced records.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Durability {
+    /// Whether `appendfsync` is `always`.
+    pub(super) is_always: bool,
+    /// Whether the group is at [rest](super::Rest).
+    pub(super) is_resting: bool,
+}
+
 /// The quorum state of one instance. The default is that of an instance that never enters quorum mode.
 ///
 /// Lock order: `fence`, `storing`, then any one of the others.
@@ -90,7 +99,9 @@ pub struct Quorum {
     pub(super) leadership: Leadership,
     /// A copy of `standing.is_member`, which workers read without a lock.
     is_member: AtomicBool,
-    /// Whether `appendfsync` is `always`.
+    /// Changed only under the fence.
+    pub(super) durability: Mutex<Durability, order::Innermost>,
+    /// Whether that makes a leader count only synced records. Workers read it without a lock.
     pub(super) is_durable: AtomicBool,
     /// When a majority was last heard, or when the instance began to wait for one.
     pub(super) heard_ms: AtomicU64,
@@ -169,6 +180,16 @@ impl Quorum {
     /// Returns when a majority last voted for this leader, or when the instance began to wait for one.
     pub fn heard_ms(&self) -> u64 {
         self.heard_ms.load(SeqCst)
+    }
+
+    /// Returns the timeouts in the charter, or else the default ones.
+    pub fn timing(&self) -> ElectionTiming {
+        let standing = self.standing.lock();
+        standing
+            .charter
+            .as_ref()
+            .map(|it| it.timing)
+            .unwrap_or_default()
     }
 
     /// Returns the id of this instance.
@@ -491,8 +512,6 @@ impl Quorum {
         self.change(|standing| {
             standing.synced = standing.promised;
             standing.is_doubtful = false;
-            // Only the sync above clears the boot id. If the leader turns to `always` later on this link, records that
-            // were acknowledged before may still be unsynced.
             if !is_durable {
                 standing.unsynced_boot = Some(self.boot_id.clone());
             } else if is_first {
@@ -500,6 +519,10 @@ impl Quorum {
             }
             Ok(())
         })?;
+        // After a failure, the voter merely stays exposed to a power loss, and its next vote tries again.
+        if is_durable && let Err(error) = self.vouch_for_logs(store) {
+            tracing::debug!(%error, "failed to store that the logs are synced");
+        }
         let holder = self.standing.lock().promised_to.clone();
         let until_ms = now_ms + LEASE_MS;
         *self.granted.lock() = Grant { holder, until_ms };

@@ -9,8 +9,10 @@ use tandem_store::Store;
 /// Time for which the former holder of the `rw-port` keeps serving its clients in a planned move, so that it can close
 /// their connections between two commands.
 pub const DRAIN_MS: u64 = 50;
-/// Longest wait for the commands that are under way, and for a majority to have the last writes.
+/// Longest wait for the commands that are under way.
 pub const STEP_DOWN_MS: u64 = 150;
+/// Upper bound of the wait for a majority to have the last writes, which is a quarter of the election timeout.
+const COMMIT_MS_MAX: u64 = 1_000;
 
 /// The next action of a leader that steps down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,7 +43,7 @@ enum Stage {
 }
 
 impl StepDown {
-    /// Begins to step down. `has_clients` says whether the instance serves the `rw-port`.
+    /// Begins to step down. `has_clients` says whether the instance closes its clients first.
     pub fn begin(has_clients: bool) -> Self {
         Self(if has_clients {
             Stage::Serving
@@ -76,7 +78,8 @@ impl StepDown {
                     drop(database.flush_all());
                 }
                 let barrier = Barrier::new(store, quorum.generation(), now_ms);
-                let until_ms = now_ms + STEP_DOWN_MS;
+                let commit_ms = quorum.timing().election_timeout_ms / 4;
+                let until_ms = now_ms + commit_ms.clamp(STEP_DOWN_MS, COMMIT_MS_MAX);
                 self.0 = Stage::Committing { barrier, until_ms };
                 Departure::Wait(until_ms)
             }

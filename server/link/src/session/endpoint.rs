@@ -2,6 +2,7 @@
 //! limit of concurrent full resyncs.
 
 use crate::quorum::Quorum;
+use crate::run::RUN_STEP;
 use crate::session::hearing::Hearing;
 use crate::session::paused::PausedResyncs;
 use crate::session::reservation_table::ReservationTable;
@@ -12,17 +13,6 @@ use std::sync::{Arc, Weak};
 use tandem_lock::Mutex;
 use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::hold::HoldPoint;
-
-/// Difference between consecutive run ids of a process. Other instances rely on it.
-const RUN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
-/// Largest number of steps between two runs that count as those of one process.
-const RUN_STEPS_MAX: u64 = 1_024;
-
-/// Whether two run ids belong to one process. Those of different processes are a random distance apart.
-pub fn is_same_process(run: u64, other: u64) -> bool {
-    let distances = [run.wrapping_sub(other), other.wrapping_sub(run)];
-    (0..=RUN_STEPS_MAX).any(|steps| distances.contains(&RUN_STEP.wrapping_mul(steps)))
-}
 
 /// One process as an endpoint of all its links, in both directions.
 #[derive(Debug)]

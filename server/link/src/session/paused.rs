@@ -116,6 +116,13 @@ impl PausedResyncs {
         outdated.collect()
     }
 
+    /// Takes all resyncs, because a candidate is about to collect records from other sources.
+    pub fn take_all(&self) -> Vec<Paused> {
+        let mut all = self.all.lock();
+        let taken = all.as_mut().map(std::mem::take).unwrap_or_default();
+        taken.into_values().collect()
+    }
+
     /// Gives up all resyncs, and those that pause later, because the process stops.
     pub fn close(&self) {
         let all = self.all.lock().take();

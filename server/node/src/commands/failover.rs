@@ -27,8 +27,9 @@ use tokio::time::{Instant, sleep};
 const POLL_PERIOD: Duration = Duration::from_millis(2);
 /// Timeout for the last records and the promotion.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for the choice of a replica, and for a candidate's answer about its priority.
+/// Timeout for the choice of a replica.
 const CHOICE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for the status of a peer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Arguments of `FAILOVER`.
@@ -132,9 +133,10 @@ async fn choose_best(server: &Server, deadline: Option<Instant>) -> Result<Chose
         let mut asked = JoinSet::new();
         for replica in replicas(server).into_iter().filter(is_online) {
             let peers = server.peers();
+            let limit = server.instance.call_timeout();
             asked.spawn(async move {
                 let target = Chosen::from(&replica).target;
-                let status = peers.ask(&target, Port::Client, ASK_TIMEOUT).await;
+                let status = peers.ask(&target, Port::Client, limit).await;
                 (replica.instance_id, status)
             });
         }

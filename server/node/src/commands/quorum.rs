@@ -12,7 +12,8 @@ use tandem_proto::admin::QuorumCommand;
 use tandem_proto::status::quorum::Authority;
 use tandem_replication::Links;
 use tandem_replication::quorum::charter::steer;
-use tandem_replication::quorum::listed::{Initiative, Roll};
+use tandem_replication::quorum::listed::{Initiative, Promoted, Roll};
+use tandem_replication::quorum::obstacle::WAIVED_WRITES;
 use tandem_replication::quorum::promotion::{PromotionError, cast_ballot, promote};
 use tokio::task::block_in_place;
 
@@ -111,6 +112,7 @@ async fn answer(
 pub(super) fn promote_listed(
     server: &Arc<Server>,
     links: &Arc<Links>,
+    initiative: Initiative,
     epoch: Option<Epoch>,
 ) -> Flow {
     let (server, links) = (Arc::clone(server), Arc::clone(links));
@@ -122,14 +124,16 @@ pub(super) fn promote_listed(
         let leading = instance.quorum.leading();
         let is_done = !is_stranded && leading.is_some_and(|it| Some(it.epoch) >= epoch);
         let outcome = if is_done {
-            Ok(0)
+            Ok(Promoted::default())
         } else {
             let roll = Roll::call(&links).await;
-            let initiative = epoch.map_or(Initiative::Administrator, |_| Initiative::Server);
             let epoch = roll.next_epoch().max(epoch.unwrap_or(Epoch::NONE));
             roll.promote(&server.as_node(), &links, &turn, epoch, initiative)
                 .await
         };
-        encode(outcome.map(|records| epoch.map(|_| describe_promotion(&server, records, begun))))
+        if outcome.as_ref().is_ok_and(|it| it.is_waived) {
+            return format!("+OK but {WAIVED_WRITES}\r\n").into_bytes();
+        }
+        encode(outcome.map(|it| epoch.map(|_| describe_promotion(&server, it.records, begun))))
     }))
 }

@@ -18,6 +18,7 @@ use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_proto::{Code, Refusal};
 use tandem_replication::Links;
+use tandem_replication::quorum::listed::Initiative;
 use tokio::task::block_in_place;
 
 /// Reply to a command that needs the links before they have started.
@@ -46,7 +47,13 @@ pub(super) fn run(
             reply.error(quorum::MANAGED);
         }
         _ if is_no_one_command && instance.has_listed_voters() => {
-            return quorum::promote_listed(server, links, None);
+            return quorum::promote_listed(server, links, Initiative::Administrator, None);
+        }
+        _ if id != CommandId::Failover && is_forced_no_one(args) => {
+            if instance.has_listed_voters() {
+                return quorum::promote_listed(server, links, Initiative::Forced, None);
+            }
+            reply.error("ERR FORCE applies only to an instance with sync-voters");
         }
         CommandId::Failover => failover(server, args, reply),
         // A master with peers accepts only their addresses.
@@ -184,6 +191,10 @@ fn port(word: &[u8]) -> Option<u16> {
 
 fn is_no_one(args: &[&[u8]]) -> bool {
     matches!(args, [_, no, one] if no.eq_ignore_ascii_case(b"no") && one.eq_ignore_ascii_case(b"one"))
+}
+
+fn is_forced_no_one(args: &[&[u8]]) -> bool {
+    matches!(args, [command @ .., last] if is_no_one(command) && last.eq_ignore_ascii_case(b"force"))
 }
 
 /// Runs `REPLICAOF host port` unless that is a Redis, which a shard cannot import and would wait for without end.

@@ -25,6 +25,7 @@ use tandem_proto::{Epoch, Refusal, ServerId};
 use tandem_replication::Links;
 use tandem_replication::links::removal;
 use tandem_replication::quorum::charter::dissolve;
+use tandem_replication::quorum::listed::Initiative;
 use tandem_replication::quorum::step_down::step_down;
 use tokio::task::block_in_place;
 
@@ -227,7 +228,7 @@ fn promote(
     timeout: Duration,
 ) -> Flow {
     if server.instance.has_listed_voters() {
-        return quorum::promote_listed(server, links, Some(epoch));
+        return quorum::promote_listed(server, links, Initiative::Server, Some(epoch));
     }
     let (server, links) = (Arc::clone(server), Arc::clone(links));
     Flow::Spawn(Box::pin(async move {

@@ -160,7 +160,7 @@ fn parse(
     Ok((request, timeout))
 }
 
-/// Waits for the condition, the timeout or the end of the connection.
+/// Waits for the condition, the timeout, the end of the connection, or the loss of the role of primary.
 async fn wait(
     server: &Server,
     client: u64,
@@ -169,6 +169,7 @@ async fn wait(
 ) -> (usize, usize) {
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
     let logs = &server.instance.logs;
+    let was_primary = server.instance.role.is_primary();
     if request.local {
         server.instance.syncer.request();
     }
@@ -184,7 +185,9 @@ async fn wait(
         let left = deadline.map_or(CLIENT_PERIOD, |deadline| {
             deadline.saturating_duration_since(Instant::now())
         });
-        if request.is_met(counts) || left.is_zero() || !server.clients.is_here(client) {
+        let is_replaced = was_primary && !server.instance.role.is_primary();
+        let is_over = left.is_zero() || is_replaced || !server.clients.is_here(client);
+        if request.is_met(counts) || is_over {
             return counts;
         }
         let is_met = || request.is_met(request.count(server));

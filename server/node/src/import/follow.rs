@@ -119,7 +119,7 @@ impl Follower<'_> {
     fn handshake(&self, connection: &mut SourceConnection<'_>) -> io::Result<String> {
         let config = self.server.instance.config.read().clone();
         let credentials = self.source.credentials.clone();
-        let credentials = credentials.unwrap_or_else(|| config.redis_credentials());
+        let credentials = credentials.unwrap_or_else(|| config.master_credentials());
         if !credentials.is_empty() {
             let words = ["AUTH"]
                 .into_iter()

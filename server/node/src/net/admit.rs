@@ -12,6 +12,7 @@ use std::os::fd::AsRawFd;
 use std::sync::Arc;
 use tandem_instance::base::inbox::{Entrance, Inbox, ListenerKind};
 use tandem_instance::base::listener::keep_alive;
+use tandem_instance::base::machine::uptime_ms;
 
 /// Address of all clients of the Unix socket, which are on this machine.
 const UNIX_PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -67,6 +68,7 @@ pub(super) fn admit(
     (session.route.is_rw, session.route.is_stray) =
         (entrance == Entrance::Rw, entrance == Entrance::Stray);
     session.route.side = side;
+    session.route.opened_ms = uptime_ms();
     let mut socket = TcpStream::from_std(socket);
     let interest = Interest::READABLE | Interest::WRITABLE;
     let registered = registry.register(&mut socket, Token(index), interest);

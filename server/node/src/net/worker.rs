@@ -62,6 +62,8 @@ pub struct Worker {
     direct: DirectLinks,
     limits: Limits,
     housekept: Instant,
+    /// The value of the routing for which the former clients were last closed.
+    former_clients_until_ms: u64,
     /// Generation of the users that was applied to all connections.
     reviewed: u64,
 }
@@ -97,6 +99,7 @@ impl Worker {
             turn: Turn::new(counts),
             limits: Limits::default(),
             housekept: Instant::now(),
+            former_clients_until_ms: 0,
             reviewed: 0,
         }
     }
@@ -125,6 +128,7 @@ impl Worker {
             if self.turn.quorum.generation != generation {
                 self.refuse_waits();
             }
+            self.close_former_clients();
             let mut stop = false;
             for event in &events {
                 if event.token() == INBOX {

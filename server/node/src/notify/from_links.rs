@@ -17,6 +17,10 @@ impl ClientState for Frontend {
         self.users.load_stored(instance)
     }
 
+    fn needs_login(&self) -> bool {
+        !self.users.default_account().user.is_open()
+    }
+
     fn note_failed_login(&self, from: SocketAddr) -> Duration {
         self.failures.note(from, "link")
     }

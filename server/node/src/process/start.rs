@@ -54,10 +54,10 @@ const LOCK_LOOK: Duration = Duration::from_millis(20);
 pub fn run(config: Config) -> anyhow::Result<()> {
     service::run(&config.clone(), || {
         let running = Running::start(config)?;
-        running.wait()?;
+        let outcome = running.wait();
         running.switch_over();
         running.stop();
-        Ok(())
+        outcome
     })
 }
 
@@ -143,7 +143,8 @@ impl Running {
         &self.server
     }
 
-    /// Reports that the process is ready, and returns when it is stopped by a signal or by `SHUTDOWN`.
+    /// Reports that the process is ready, and returns when it is stopped by a signal or by `SHUTDOWN`. Fails if the server
+    /// must not go on.
     pub fn wait(&self) -> anyhow::Result<()> {
         self.runtime.block_on(wait_for_stop(&self.server))
     }
@@ -317,6 +318,7 @@ fn start_links(
     server.set_links(Arc::clone(&links));
     crate::moves::start(server, &links.shared);
     server.spawn(crate::moves::clusters::run(Arc::clone(server)));
+    server.spawn(quorum::rest::run(server.as_node()));
     server.spawn(quorum::resume::run(server.as_node(), Arc::clone(&links)));
     server.spawn(quorum::membership::run(
         server.as_node(),
@@ -457,6 +459,7 @@ async fn wait_for_stop(server: &Server) -> anyhow::Result<()> {
         _ = terminate.recv() => {}
         _ = interrupt.recv() => {}
         () = server.asked_to_stop() => {}
+        failure = server.instance.failure.wait() => anyhow::bail!("{failure}"),
     }
     service::report_stopping(&config);
     Ok(())

@@ -171,11 +171,15 @@ impl Connection {
             }
             sleep(CHANGE_PERIOD).await;
         }
-        if self.session.needs_master(words) {
-            let is_usable = |view: &View| view.master.is_some() && !view.is_outdated(uptime_ms());
+        let needs_master = self.session.needs_master(words);
+        if needs_master {
+            let is_usable = |view: &View| view.can_name_master(uptime_ms());
             drop(timeout(MASTER_WAIT, self.views.wait_for(is_usable)).await);
         }
-        let view = self.view();
+        let mut view = self.view();
+        if needs_master && !view.can_name_master(uptime_ms()) {
+            view.master = None;
+        }
         if self.session.is_failover(words) {
             Box::pin(self.session.fail_over(words[2], &view, &mut self.output)).await;
             return Next::Continue;

@@ -13,10 +13,11 @@ use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::identity::Meta;
+use tandem_instance::routing::LATE_ARRIVAL_MS;
 use tandem_link::quorum::{BEACON_PERIOD_MS, LEASE_MS};
 use tandem_proto::status::{InstanceStatus, LinkKind};
 use tandem_proto::{Address, InstanceId, Side};
-use tandem_replication::peers::Subscription;
+use tandem_replication::peers::{Sighting, Subscription};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -56,7 +57,13 @@ impl Audience {
         (audience, receiver)
     }
 
-    fn publish(&mut self, master: Option<Member>, members: &Members, own: &InstanceStatus) {
+    fn publish(
+        &mut self,
+        master: Option<Member>,
+        master_expiry_ms: Option<u64>,
+        members: &Members,
+        own: &InstanceStatus,
+    ) {
         if let Some(master) = &master
             && let Some(former) = self.latest_master.replace(master.address.clone())
             && former != master.address
@@ -70,6 +77,7 @@ impl Audience {
             sentinels: members.sentinels(&own.instance_id, self.side),
             replaced: self.replaced.clone(),
             at_ms: uptime_ms(),
+            master_expiry_ms,
         };
         self.views.send_if_modified(|current| {
             // Thousands of idle clients are not woken for nothing.
@@ -186,13 +194,27 @@ impl Survey {
             (!may_be_deposed || master.instance_id != own.instance_id).then_some(master)
         };
         self.members.update(own.server_id, &answers, uptime_ms());
+        let internal = master(Side::Internal);
+        let sighting = internal
+            .as_ref()
+            .and_then(|it| sightings.get(&it.address)?.as_ref());
+        let expiry_ms = sighting
+            .filter(|_| instance.has_listed_voters())
+            .map(expiry_ms_of);
         for audience in &mut self.audiences {
-            audience.publish(master(audience.side), &self.members, &own);
+            audience.publish(master(audience.side), expiry_ms, &self.members, &own);
         }
-        let has_master = master(Side::Internal).is_some();
         self.peers.set_addresses(wanted);
-        has_master
+        internal.is_some()
     }
+}
+
+/// Returns until when a client can be sent to a primary that has answered. If that has been replaced since, it still
+/// closes such a client.
+fn expiry_ms_of(sighting: &Sighting) -> u64 {
+    const CONNECT_MS: u64 = 100;
+    let age_ms = sighting.at.elapsed().as_millis() as u64;
+    (uptime_ms() + LATE_ARRIVAL_MS - CONNECT_MS).saturating_sub(age_ms)
 }
 
 /// Returns the addresses of the local group, of the peers and of the holder. The instances of the group that answer

@@ -54,6 +54,8 @@ pub(super) struct View {
     pub(super) replaced: Option<Address>,
     /// Uptime in milliseconds at which the view was derived.
     pub(super) at_ms: u64,
+    /// Uptime from which the last answer of the master is too old to send a client there.
+    pub(super) master_expiry_ms: Option<u64>,
 }
 
 impl View {
@@ -67,11 +69,18 @@ impl View {
         now_ms > self.at_ms + AGE_MS_MAX
     }
 
+    /// Whether a client can be sent to the master.
+    pub(super) fn can_name_master(&self, now_ms: u64) -> bool {
+        let has_expired = self.master_expiry_ms.is_some_and(|it| now_ms >= it);
+        self.master.is_some() && !has_expired && !self.is_outdated(now_ms)
+    }
+
     /// Whether waiting clients have to look at this view, which follows `before`.
     pub(super) fn is_news_after(&self, before: &Self) -> bool {
         self.master != before.master
             || self.replicas != before.replicas
             || before.is_outdated(self.at_ms)
+            || (self.can_name_master(self.at_ms) && !before.can_name_master(self.at_ms))
     }
 }
 

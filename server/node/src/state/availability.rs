@@ -54,7 +54,12 @@ impl Server {
         let text = match self.instance.meta().role {
             StoredRole::Replica => "You can't write against a read only replica.",
             _ if !self.instance.config.read().sync_voters.is_empty() => {
-                "this instance waits for the others in sync-voters; start them, or write to the primary"
+                let obstacle = self.instance.elections.report.lock().obstacle.clone();
+                let remedy = obstacle
+                    .as_deref()
+                    .unwrap_or("start them, or write to the primary");
+                let text = format!("this instance waits for the others in sync-voters; {remedy}");
+                return Err(Refusal::new(Code::ReadOnly, text));
             }
             _ if self.instance.is_managed() => "this instance waits for its role",
             _ => {

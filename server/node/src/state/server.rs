@@ -261,6 +261,11 @@ impl Server {
         self.retune();
         self.refresh_link_health();
         self.instance.catalog.standby_changed.notify_one();
+        if effect.has("duplication-enabled")
+            && let Err(error) = self.instance.update(|it| it.suspends_duplication = false)
+        {
+            tracing::warn!(%error, "failed to store that this copy may duplicate");
+        }
         let (group, pair) = (effect.has("server-id"), effect.has("double-master-"));
         if group || pair {
             self.rejoin(group, pair);
@@ -416,10 +421,10 @@ impl Server {
         self.stop.notified().await;
     }
 
-    /// Announces local writes, and syncs them for `appendfsync always`. Links sync what they receive themselves.
+    /// Announces local writes, and syncs them if they count only then. Links sync what they receive themselves.
     pub fn log_grew(&self) {
         self.instance.announce_log();
-        if self.instance.syncer.syncs_always() {
+        if self.instance.syncer.syncs_always() || self.instance.quorum.is_durable() {
             self.instance.syncer.request();
         }
     }

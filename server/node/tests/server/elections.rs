@@ -10,14 +10,14 @@ use tandem_proto::StoredDatabase;
 use tandem_proto::status::quorum::{Charter, ElectionCause, ElectionMode, are_same_seats};
 use tandem_sim::disk::SimDisk;
 
-fn prepare<const N: usize>() -> [Site; N] {
+pub(crate) fn prepare<const N: usize>() -> [Site; N] {
     let mut sites = [(); N].map(|()| Site::prepare(&["--election-timeout", "60000"]));
     list_voters(&mut sites);
     sites
 }
 
 /// Starts a group, and waits until it can elect. The first instance is the primary.
-fn start<const N: usize>(mut sites: [Site; N]) -> [Site; N] {
+pub(crate) fn start<const N: usize>(mut sites: [Site; N]) -> [Site; N] {
     sites.iter_mut().for_each(Site::begin);
     await_group(&sites);
     sites[0].client().ok(&["SET", "key", "1"]);
@@ -25,7 +25,7 @@ fn start<const N: usize>(mut sites: [Site; N]) -> [Site; N] {
 }
 
 /// Waits until one of these instances accepts writes, and returns its index.
-fn await_primary(sites: &[Site]) -> usize {
+pub(crate) fn await_primary(sites: &[Site]) -> usize {
     let mut primary = None;
     until("a primary is elected", || {
         primary = sites.iter().position(|it| it.status().writable);
@@ -34,7 +34,7 @@ fn await_primary(sites: &[Site]) -> usize {
     primary.expect("a primary")
 }
 
-fn await_charter(sites: &[Site], holds: impl Fn(&Charter) -> bool) {
+pub(crate) fn await_charter(sites: &[Site], holds: impl Fn(&Charter) -> bool) {
     // Stalls make an election timeout up to 16 times as long.
     until_within(2 * TIMEOUT, "all instances have the charter", || {
         sites
@@ -44,7 +44,7 @@ fn await_charter(sites: &[Site], holds: impl Fn(&Charter) -> bool) {
 }
 
 /// Waits until exactly these instances vote for a primary under a binding charter, and returns its index.
-fn await_group(sites: &[Site]) -> usize {
+pub(crate) fn await_group(sites: &[Site]) -> usize {
     let ids: Vec<_> = sites.iter().map(|it| it.status().instance_id).collect();
     await_charter(sites, |it| {
         it.is_binding() && it.voters.earlier.is_empty() && are_same_seats(&it.voters.current, &ids)
@@ -63,7 +63,7 @@ fn await_group(sites: &[Site]) -> usize {
 }
 
 /// Waits until each of these instances has decided against standing.
-fn await_obstacles(sites: &[Site]) {
+pub(crate) fn await_obstacles(sites: &[Site]) {
     for site in sites {
         until("the voter reports why it does not stand", || {
             site.client()
@@ -74,13 +74,13 @@ fn await_obstacles(sites: &[Site]) {
     }
 }
 
-fn assert_continues(primary: &Site) {
+pub(crate) fn assert_continues(primary: &Site) {
     primary
         .client()
         .expect(&[("GET key", "1"), ("SET later 1", "OK")]);
 }
 
-fn last_cause(winner: &Site) -> ElectionCause {
+pub(crate) fn last_cause(winner: &Site) -> ElectionCause {
     let mut cause = None;
     until("the election is recorded", || {
         let quorum = winner.status().quorum.expect("quorum mode");
@@ -94,12 +94,12 @@ fn last_cause(winner: &Site) -> ElectionCause {
     cause.expect("a cause")
 }
 
-fn wipe(site: &mut Site) {
+pub(crate) fn wipe(site: &mut Site) {
     site.end();
     std::fs::remove_dir_all(site.directory()).expect("a directory");
 }
 
-fn copy_directory(from: &Path, to: &Path) {
+pub(crate) fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("a directory");
     for entry in std::fs::read_dir(from).expect("a directory") {
         let entry = entry.expect("an entry");
@@ -179,6 +179,9 @@ fn a_primary_that_is_cut_off_is_replaced_and_discards_its_last_write() {
     assert_continues(&sites[winner]);
 
     cut_links(&sites[0], "0");
+    until("the former primary has learnt of its successor", || {
+        !sites[0].status().role.is_primary()
+    });
     let winner = await_group(&sites);
     sites[winner].client().expect(&[("EXISTS lost", "0")]);
     converged(&sites[0], &sites[winner]);

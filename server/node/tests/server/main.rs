@@ -56,6 +56,7 @@ mod scripts;
 mod sentinel;
 mod shards;
 mod stalls;
+mod standalone;
 mod support;
 mod swap;
 mod tracking;

@@ -1,6 +1,6 @@
 //! The table of peers, through which instances learn the status of each other.
 
-use crate::quorum::{await_voters, group, list_voters};
+use crate::quorum::{await_voters, cut_links, group, list_voters};
 use crate::support::{Client, Site, free_port, until};
 use tandem_replication::peers::Port;
 
@@ -67,4 +67,15 @@ fn a_refused_promotion_says_why_each_voter_is_silent() {
             |site: &Site| refusal.contains(&format!("127.0.0.1:{}: Connection refused", site.port));
         sites[1..].iter().all(is_named)
     });
+}
+
+#[test]
+fn the_client_port_stands_in_for_a_silent_link_port() {
+    let [primary, voter, _third] = group(&[]);
+    cut_links(&voter, "60000");
+    let before = admin_commands(&voter);
+    until("the voter answers", || {
+        primary.ask_peer(&voter, Port::Link).is_some()
+    });
+    assert!(admin_commands(&voter) > before);
 }

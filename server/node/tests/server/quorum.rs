@@ -82,12 +82,13 @@ pub(crate) fn cut_links(site: &Site, ms: &str) {
     site.client().ok(&["DEBUG", "CUT-LINKS", ms]);
 }
 
-/// Promotes a voter. It refuses without any effect while the others are slow to answer.
+/// Promotes a voter. It refuses while the others are slow to answer.
 pub(crate) fn promote(site: &Site) {
     until("a majority answers the candidate", || {
         let reply = site.client().line("REPLICAOF NO ONE");
         if reply.contains("instances in sync-voters answer")
             || reply.contains("leads to this instance")
+            || reply.contains("1 of 3 voters have answered")
         {
             return false;
         }
@@ -206,7 +207,7 @@ fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
             ("SELECT 3", "OK"),
             ("DBSIZE", "0"),
         ];
-        old.client().expect(&expected);
+        old.tool().expect(&expected);
         new.client().expect(&expected);
         assert_eq!(old.status().links[0].full_resyncs, 0);
         old.restart();
@@ -240,7 +241,7 @@ fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
     promote(&new);
     old.begin();
     await_voters(&new, 3);
-    assert_eq!(old.client().integer(&["EXISTS", "kept", "lost"]), 1);
+    assert_eq!(old.tool().integer(&["EXISTS", "kept", "lost"]), 1);
     assert_eq!(new.client().integer(&["EXISTS", "kept", "lost"]), 1);
     assert!(set_aside(&old).contains("\"lost\" set \"1\""));
 }
@@ -342,7 +343,10 @@ fn a_voter_whose_machine_has_crashed_counts_only_if_it_synced_its_writes() {
 fn a_planned_failover_leaves_no_write_in_doubt() {
     let [old, new, _third] = group(&[]);
     let count = |mut client: Client| {
-        let replies = std::iter::repeat_with(|| client.call(&["INCR", "id"]));
+        let replies = std::iter::from_fn(|| {
+            client.try_ask_line("INCR id").ok()?;
+            client.next_reply()
+        });
         let ids = replies.map_while(|reply| match reply {
             Value::Integer(id) => Some(id),
             other => {
@@ -352,8 +356,7 @@ fn a_planned_failover_leaves_no_write_in_doubt() {
         });
         ids.last()
     };
-    let writers = [(); 4]
-        .map(|()| old.client())
+    let writers = [old.client(), old.client(), old.tool(), old.tool()]
         .map(|it| std::thread::spawn(move || count(it)));
     until("ids are handed out", || {
         old.client().integer(&["INCR", "id"]) > 100

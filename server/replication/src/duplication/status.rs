@@ -136,6 +136,11 @@ impl Gateway {
                 catalog.gateway
             );
         }
+        if self.shared.instance.meta().suspends_duplication {
+            return "this directory was copied or moved; to replace the original, stop it and send CONFIG SET \
+                    duplication-enabled yes to each instance here"
+                .to_owned();
+        }
         if !self.shared.instance.config.read().duplication_enabled {
             return "`duplication-enabled` is `no`".to_owned();
         }

@@ -2,6 +2,7 @@
 //! [`tandem_link::proof`].
 
 use crate::state::shared::{Settings, Shared};
+use crate::state::spares::SourceInfo;
 use crate::transport::wire::{Begun, WireError, begin_frame, read_frame, within, write_message};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -171,16 +172,6 @@ fn random_nonce() -> Result<Nonce, WireError> {
     let mut nonce = Nonce::default();
     getrandom::fill(&mut nonce).map_err(|error| std::io::Error::other(error.to_string()))?;
     Ok(nonce)
-}
-
-/// Properties of the source that are known before the hello.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct SourceInfo {
-    /// Common protocol version.
-    pub(crate) version: Version,
-    /// Whether messages that stop this instance are accepted: the source has proved the secret, or
-    /// this instance has none.
-    pub(crate) is_trusted: bool,
 }
 
 /// The receiver's side: proves its secrets and checks the source's proof.

@@ -51,6 +51,23 @@ impl Links {
         serde_json::from_str(&answer?).map_err(failed)
     }
 
+    /// Like [`call`](Self::call), to an instance at a listed address, which may be no neighbour yet.
+    pub(crate) async fn call_at<Q: Serialize + Sync, A: DeserializeOwned>(
+        &self,
+        target: &Target,
+        to: &InstanceId,
+        request: &Q,
+    ) -> Result<A, CallFailure> {
+        let call = Call {
+            to: Some(to.clone()),
+            body: Some(serde_json::to_string(request).map_err(failed)?),
+            ..card_only(&self.shared)
+        };
+        let asked = Box::pin(ask_at(&self.shared, target, &call));
+        let answer = within(self.shared.instance.call_timeout(), asked).await;
+        serde_json::from_str(&answer.map_err(failed)??).map_err(failed)
+    }
+
     /// Returns the queue of incoming requests. Until it exists, they fail.
     pub(crate) fn take_calls(&self) -> mpsc::Receiver<IncomingCall> {
         self.shared.calls.open_queue()

@@ -21,7 +21,6 @@ use tandem_instance::Instance;
 use tandem_instance::base::live::LiveSet;
 use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_instance::base::publication::Topic;
-use tandem_instance::base::random::random_u64;
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::base::writes::Write;
 use tandem_instance::identity::{StoredRole, Target};
@@ -70,7 +69,7 @@ impl Links {
     /// Like [`start`](Self::start), for a caller that reads the state before any link changes it.
     pub fn start_with(shared: Shared, addresses: &[(SocketAddr, bool)]) -> io::Result<Arc<Self>> {
         let shared = Arc::new(shared);
-        let run = random_u64();
+        let run = shared.endpoint.run();
         search::update_card(&shared, run);
         let mut tasks = Vec::new();
         for (address, is_optional) in addresses {

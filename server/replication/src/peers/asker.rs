@@ -10,14 +10,14 @@ use tandem_instance::caller::Caller;
 use tandem_instance::socket::Socket;
 use tandem_link::message::Call;
 use tandem_proto::status::InstanceStatus;
-use tandem_proto::{Address, Code, InstanceId};
+use tandem_proto::{Address, Code};
 use tokio::time::{Instant, timeout};
 
 /// The port at which an instance is asked. An answer also shows that the port works, so there are two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Port {
     /// A call to the link port, for decisions among instances. The client port stands in for the instances that cannot
-    /// be called: earlier releases, those that have sent no card, and those whose link port is not reachable from here.
+    /// be called: earlier releases, unlisted ones that have sent no card, and those whose link port is not reachable from here.
     Link,
     /// `TANDEM STATUS` at the client port, for those who will send clients or commands there.
     Client,
@@ -51,7 +51,15 @@ impl<'s> Asker<'s> {
         let neighbours = &self.shared.instance.neighbours;
         let neighbour = neighbours.with(|it| it.telling_status_at(self.address).cloned());
         let neighbour = neighbour.filter(|_| port == Port::Link);
-        let fetched = timeout(limit, Box::pin(self.fetch(neighbour.as_ref(), limit))).await;
+        let is_listed = self
+            .shared
+            .instance
+            .config
+            .read()
+            .sync_voters
+            .contains(self.address);
+        let is_called = port == Port::Link && (neighbour.is_some() || is_listed);
+        let fetched = timeout(limit, Box::pin(self.fetch(is_called, limit))).await;
         let address = self.address;
         let table = &self.shared.peer_table;
         match fetched.unwrap_or_else(|_| Err(format!("{address} does not answer in time"))) {
@@ -74,18 +82,14 @@ impl<'s> Asker<'s> {
         }
     }
 
-    async fn fetch(
-        &mut self,
-        neighbour: Option<&InstanceId>,
-        limit: Duration,
-    ) -> Result<InstanceStatus, String> {
+    async fn fetch(&mut self, is_called: bool, limit: Duration) -> Result<InstanceStatus, String> {
         // A silent link port must leave time for the other one.
-        if neighbour.is_some()
-            && let Ok(Some(status)) = timeout(limit / 2, self.call()).await
-        {
+        if is_called && let Ok(Some(status)) = timeout(limit / 2, self.call()).await {
             return Ok(status);
         }
-        self.socket = None;
+        if is_called {
+            self.socket = None;
+        }
         self.poll(limit).await
     }
 
@@ -107,6 +111,13 @@ impl<'s> Asker<'s> {
             }
             Ok(None) => Err(format!("{address} is not a Tandem server")),
             Err(error) => {
+                // The refusal shows that the port works, and this instance would refuse such a client too.
+                if error.refusal().is_some_and(|it| it.code == Code::NoAuth)
+                    && self.lacks_login()
+                    && let Some(status) = self.call().await
+                {
+                    return Ok(status);
+                }
                 if error.refusal().is_some_and(|it| it.code != Code::Loading)
                     && let Some(omitted) = REFUSALS.admit()
                 {
@@ -114,12 +125,18 @@ impl<'s> Asker<'s> {
                     tracing::warn!(
                         error,
                         omitted,
-                        "an instance does not tell its status; check `masterauth`"
+                        "an instance does not tell its status; check `masteruser` and `masterauth`"
                     );
                 }
                 Err(error.to_string())
             }
         }
+    }
+
+    /// Whether the instances rely on the secret of their links alone.
+    fn lacks_login(&self) -> bool {
+        let has_password = self.shared.instance.config.read().masterauth.is_some();
+        !has_password && self.shared.clients.needs_login()
     }
 
     /// Waits until the other instance closes the connection to its client port. Never completes without one.

@@ -1,18 +1,27 @@
 //! Sends a call to an address, and answers calls. Both sides authenticate as on a link.
 
 use crate::handshake::authenticate::{HandshakeError, introduce};
+use crate::handshake::copies::check_voter;
 use crate::state::call_state::IDLE_TIMEOUT;
-use crate::state::shared::Shared;
+use crate::state::shared::{Settings, Shared};
+use crate::state::spares::Spare;
 use crate::transport::wire::{WireError, read_frame, within, write_bytes};
 use std::io;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 use tandem_config::LINK_PORT_OFFSET;
+use tandem_instance::Instance;
+use tandem_instance::base::tasks::boxed;
 use tandem_instance::identity::Target;
 use tandem_instance::socket::{self, Socket};
 use tandem_link::Version;
 use tandem_link::message::{CALL_BYTES_MAX, Call};
+use tandem_link::neighbours::Card;
+use tokio::sync::oneshot;
 
+/// Timeout for opening a connection.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for an answer. Callers set their own, shorter timeouts.
 const ANSWER_TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -56,8 +65,7 @@ pub(crate) async fn send_over(
         return Ok(Some(reply));
     }
     // Only a new connection shows whether the process has ended.
-    let mut socket = Box::pin(connect(shared, target)).await?;
-    let source = Box::pin(introduce(&shared.settings_for(target), &mut socket)).await?;
+    let Spare { mut socket, source } = Box::pin(open(shared, target)).await?;
     if source.version < Version::PROOFS {
         return Ok(None);
     }
@@ -71,12 +79,67 @@ pub(crate) async fn send_over(
     }
 }
 
-async fn connect(shared: &Shared, target: &Target) -> Result<Box<Socket>, WireError> {
+/// Returns an authenticated connection: a spare, or else the first one that is opened.
+async fn open(shared: &Shared, target: &Target) -> Result<Spare, HandshakeError> {
+    let spares = &shared.calls.spares;
+    if let Some(spare) = spares.take(target) {
+        return Ok(spare);
+    }
+    let (taker, own) = oneshot::channel();
+    begin_spare(shared, target, Some(taker));
+    tokio::select! {
+        spare = spares.next(target) => Ok(spare),
+        // The runtime drops the task only when it stops.
+        opened = own => opened.map_err(|_| WireError::Unexpected("the end of the server"))?,
+    }
+}
+
+/// Opens connections to an instance in the background until there are enough for an election: for a ballot, a handover
+/// and a link.
+pub(crate) fn prepare_election(shared: &Shared, target: &Target) {
+    const WANTED: usize = 3;
+    if shared.check_not_cut().is_ok() {
+        for _ in shared.calls.spares.count(target)..WANTED {
+            begin_spare(shared, target, None);
+        }
+    }
+}
+
+/// Opens a connection in a task of its own. It becomes a spare unless `taker` still waits for it.
+fn begin_spare(
+    shared: &Shared,
+    target: &Target,
+    taker: Option<oneshot::Sender<Result<Spare, HandshakeError>>>,
+) {
+    let instance = Arc::clone(&shared.instance);
+    let spares = Arc::clone(&shared.calls.spares);
+    let settings = shared.settings_for(target);
+    let target = target.clone();
+    spares.begin(&target);
+    shared.runtime.spawn(boxed(async move {
+        let opened = within(OPEN_TIMEOUT, connect(&instance, &settings, &target)).await;
+        let opened = opened.unwrap_or_else(|silence| Err(silence.into()));
+        let unclaimed = match taker {
+            Some(taker) => taker.send(opened).err(),
+            None => Some(opened),
+        };
+        spares.end(&target, unclaimed.and_then(Result::ok));
+    }));
+}
+
+async fn connect(
+    instance: &Instance,
+    settings: &Settings,
+    target: &Target,
+) -> Result<Spare, HandshakeError> {
     let port = target.port.checked_add(LINK_PORT_OFFSET);
-    let port = port.ok_or_else(|| io::Error::other("there is no such link port"))?;
-    let is_encrypted = shared.instance.config.read().tls_replication;
-    let socket = socket::dial(&shared.instance, &target.host, port, is_encrypted).await?;
-    Ok(Box::new(socket))
+    let port =
+        port.ok_or_else(|| WireError::from(io::Error::other("there is no such link port")))?;
+    let is_encrypted = instance.config.read().tls_replication;
+    let dialled = socket::dial(instance, &target.host, port, is_encrypted).await;
+    let mut socket = Box::new(dialled.map_err(WireError::from)?);
+    let source = introduce(settings, &mut socket).await?;
+    Ok(Spare { socket, source })
 }
 
 async fn exchange(shared: &Shared, socket: &mut Socket, call: &Call) -> Result<Call, WireError> {
@@ -100,10 +163,7 @@ pub(crate) async fn serve(
         neighbours.learn(|it| it.called(&call.card, &host));
         let own = neighbours.own_card();
         let body = match call.request_for(&own) {
-            Some(request) => {
-                let answer = shared.calls.deliver(&call.card.instance_id, request);
-                within(ANSWER_TIMEOUT, answer).await?
-            }
+            Some(request) => answer(shared, &call.card, request).await?,
             None if call.asks_status_of(&own) => own_status(shared),
             None => None,
         };
@@ -114,6 +174,21 @@ pub(crate) async fn serve(
         write_call(shared, socket, &reply).await?;
         *call = read_call(shared, socket, 2 * IDLE_TIMEOUT).await?;
     }
+}
+
+/// Handles a request, unless it comes from a copy of a voter.
+async fn answer(shared: &Shared, from: &Card, request: &str) -> Result<Option<String>, WireError> {
+    if check_voter(shared, &from.instance_id, from.run)
+        .await
+        .is_err()
+    {
+        return Ok(None);
+    }
+    within(
+        ANSWER_TIMEOUT,
+        shared.calls.deliver(&from.instance_id, request),
+    )
+    .await
 }
 
 /// Returns the status as JSON, unless it could exceed a frame once its quotes are escaped.

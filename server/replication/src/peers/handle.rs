@@ -42,6 +42,15 @@ impl Peers {
         self.0.peer_table.error(address)
     }
 
+    /// Returns why each address in `sync-voters` that does not answer at its link port has failed.
+    pub(crate) fn errors_of_voters(&self) -> Vec<String> {
+        let listed = self.0.instance.config.read().sync_voters.clone();
+        let errors = listed
+            .iter()
+            .filter_map(|it| self.0.peer_table.link_error(it));
+        errors.collect()
+    }
+
     /// Returns a subscription that has no addresses yet.
     pub fn subscribe(&self) -> Subscription {
         Subscription::new(Arc::clone(&self.0))

@@ -8,7 +8,7 @@ use crate::transport::wire::{WireError, within};
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_config::deployment;
+use tandem_config::{LINK_PORT_OFFSET, deployment};
 use tandem_instance::Instance;
 use tandem_instance::base::log_limiter::LogLimiter;
 use tandem_instance::base::machine::uptime_ms;
@@ -53,6 +53,7 @@ pub(crate) fn update_card(shared: &Shared, run: u64) {
         route: instance.routing.announced(),
         peers,
         tells_status: shared.describe.get().is_some(),
+        voters: instance.config.read().sync_voters.iter().cloned().collect(),
         ..Card::default()
     };
     instance.neighbours.with(|it| it.set_card(card));
@@ -93,7 +94,6 @@ fn due(shared: &Shared) -> Vec<Target> {
     let peers = meta.peers.iter().chain(&meta.group_peers);
     let sources = peers.map(|peer| &peer.target).chain(&meta.follow);
     let mut search = Search {
-        listed: instance.config.read().sync_voters.clone(),
         sources: sources.cloned().collect(),
         groups: Vec::new(),
     };
@@ -126,7 +126,11 @@ fn view_of(dial: &Upstream, meta: &Meta) -> LinkView {
 async fn visit(shared: Arc<Shared>, target: Target) {
     let neighbours = &shared.instance.neighbours;
     let call = card_only(&shared);
-    let (at, card) = match reach(&shared, &target, &call).await {
+    let reached = reach(&shared, &target, &call).await;
+    if call.card.voters.contains(&target) {
+        report_voter(&shared, &target, reached.as_ref().err());
+    }
+    let (at, card) = match reached {
         Ok(answer) => answer,
         Err(error) => {
             tracing::debug!(%target, error = &error as &dyn std::error::Error, "no card received");
@@ -140,8 +144,42 @@ async fn visit(shared: Arc<Shared>, target: Target) {
         it.ended(&target, is_neighbour, uptime_ms());
         it.answered(&at, &card, call.card.serial, uptime_ms())
     });
+    check_twin(&shared.instance);
     if is_neighbour && let Err(error) = redirect_links(&shared, &card) {
         tracing::warn!(%at, error = &error as &dyn std::error::Error, "failed to store the new address of a link");
+    }
+}
+
+/// Keeps the outcome of a call to a listed address for the status, and logs when it begins or ceases to fail.
+fn report_voter(shared: &Shared, target: &Target, failure: Option<&HandshakeError>) {
+    let link_port = u32::from(target.port) + u32::from(LINK_PORT_OFFSET);
+    let describe = |failure: &HandshakeError| match failure {
+        HandshakeError::Wire(WireError::Io(error)) => error.to_string(),
+        other => other.to_string(),
+    };
+    let error = failure.map(describe);
+    let error = error.map(|it| format!("failed to call {target}: {it} (link port {link_port})"));
+    if !shared.peer_table.note_link_error(target, error.clone()) {
+        return;
+    }
+    if let Some(error) = error {
+        tracing::warn!(error, "an address in sync-voters does not answer");
+    } else {
+        tracing::info!(%target, "an address in sync-voters answers again");
+    }
+}
+
+/// Ends the process if its directory is a copy of that of another voter, which still runs at its address.
+fn check_twin(instance: &Instance) {
+    let found = instance
+        .neighbours
+        .with(|it| it.twin().cloned().zip(it.own_address().cloned()));
+    let Some((twin, own)) = found else { return };
+    if instance.meta().listed_address.as_ref() == Some(&twin) {
+        drop(instance.failure.set(format!(
+            "the data directory of {own} is a copy of that of the voter at {twin}; empty it and start again, and the \
+             group fills it"
+        )));
     }
 }
 
@@ -220,14 +258,15 @@ fn move_link(meta: &mut Meta, link: &LinkView, former: &Target, address: &Target
 pub(crate) async fn keep_stored(instance: Arc<Instance>) {
     let mut news = instance.neighbours.subscribe();
     let warnings = LogLimiter::new();
+    let listed = instance.config.read().sync_voters.clone();
     loop {
         _ = timeout(STORE_PERIOD, news.changed()).await;
         let stored = instance.meta();
         let mut known = stored.clone();
-        copy_known(&instance, &mut known);
+        copy_known(&instance, &listed, &mut known);
         if known != stored
             && let Err(error) =
-                block_in_place(|| instance.update(|meta| copy_known(&instance, meta)))
+                block_in_place(|| instance.update(|meta| copy_known(&instance, &listed, meta)))
             && let Some(omitted) = warnings.admit()
         {
             let error = &error as &dyn std::error::Error;
@@ -240,8 +279,19 @@ pub(crate) async fn keep_stored(instance: Arc<Instance>) {
     }
 }
 
-fn copy_known(instance: &Instance, meta: &mut Meta) {
+fn copy_known(instance: &Instance, listed: &[Target], meta: &mut Meta) {
     meta.set_neighbours(instance.neighbours.all());
+    // While the stored address is listed and has no other instance, this directory may be a copy of the one there.
+    instance.neighbours.with(|it| {
+        let stored = meta.listed_address.as_ref();
+        let is_free = stored.is_none_or(|at| !listed.contains(at) || it.is_taken(at));
+        if is_free
+            && it.twin().is_none()
+            && let Some(own) = it.own_address()
+        {
+            meta.listed_address = Some(own.clone());
+        }
+    });
     let primary = instance
         .neighbours
         .with(|it| it.primary_of(meta.server_id).cloned());

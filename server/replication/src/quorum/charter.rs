@@ -3,11 +3,15 @@
 use super::request::{Request, ask_all};
 use crate::links::Links;
 use std::sync::Arc;
+use std::time::Duration;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::{Instance, RoleError};
 use tandem_link::quorum::QuorumError;
 use tandem_proto::Epoch;
 use tokio::task::block_in_place;
+
+/// Time for which a promotion waits for the other voters to store the end of elections.
+const DISSOLVE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Lets a leader take its next step towards the preferences. Blocks on the disk.
 pub fn steer(instance: &Instance) -> Result<(), QuorumError> {
@@ -27,7 +31,8 @@ pub async fn dissolve(links: &Arc<Links>, epoch: Epoch) -> Result<(), RoleError>
         && let Some(charter) = instance.quorum.charter()
     {
         let voters = charter.voters.ids();
-        let stored = ask_all::<bool>(links, voters, &Request::Adopt(Box::new(charter))).await;
+        let request = Request::Adopt(Box::new(charter));
+        let stored = ask_all::<bool>(links, voters, &request, DISSOLVE_TIMEOUT).await;
         tracing::info!(%epoch, ?stored, "elections ended for Async mode");
     }
     Ok(())

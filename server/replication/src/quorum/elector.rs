@@ -5,12 +5,14 @@
 
 use super::charter::steer;
 use super::fitness::Fitness;
+use super::obstacle;
 use super::promotion::{COLLECT_TIMEOUT, cast_ballot, promote};
 use super::request::{Request, SealReply};
 use super::step_down::step_down;
 use crate::links::Links;
 use crate::links::calls::{CallFailure, IncomingCall};
 use crate::node::Node;
+use crate::peers::call_transport::prepare_election;
 use crate::state::shared::Shared;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -184,8 +186,16 @@ impl Driver {
                 Order::Follow { leader, term } => self.follow(&leader, term),
             }
         }
-        let report = self.elector.report();
-        *self.node.instance().elections.report.lock() = report;
+        let instance = self.node.instance();
+        let partners = self.elector.partners().into_iter();
+        for address in partners.filter_map(|it| instance.neighbours.address_of(&it)) {
+            prepare_election(&self.links.shared, &address);
+        }
+        let mut report = self.elector.report();
+        if instance.has_listed_voters() {
+            report.obstacle = obstacle::explain(&self.links, &report, self.elector.is_canvassing());
+        }
+        *instance.elections.report.lock() = report;
         if matches!(self.presence, Presence::SwitchingOver { .. }) && !self.is_needed(&facts) {
             self.presence = Presence::Leaving;
         }
@@ -235,7 +245,7 @@ impl Driver {
                 call.reply(&priority);
             }
             Some(Request::Seal(term)) => self.answer_later(async move {
-                // Only instances of this group can call.
+                // Only instances of this group, or with its `sync-voters`, can call.
                 let ballot = cast_ballot(&node, term, &call.from, ServerId::NONE).await;
                 let reply: SealReply = ballot.map_err(|error| error.to_string());
                 call.reply(&reply);
@@ -244,6 +254,13 @@ impl Driver {
                 let stored = block_in_place(|| node.instance().quorum.adopt(&charter));
                 call.reply(&stored.is_ok());
             }),
+            Some(Request::Follow(term, address)) => {
+                let links = Arc::clone(&self.links);
+                self.answer_later(async move {
+                    join(&node, &links, term, address).await;
+                    call.reply(&());
+                });
+            }
             Some(Request::Notice(_)) | None => {
                 tracing::debug!(from = %call.from, "unreadable call of a voter");
             }

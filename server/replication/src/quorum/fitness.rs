@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 use tandem_instance::Instance;
+use tandem_instance::identity::StoredRole;
 use tandem_link::election::{TICK_MS, Vitals};
 
 /// Time without a pulse of any I/O thread from which their CPU time is read. While that grows they run a long command,
@@ -53,24 +54,32 @@ impl Fitness {
         let blocked_ms = self.ticks.measure(ticks, now_ms);
         let syncing_ms = self.syncs.measure(instance.syncer.running(), now_ms);
         let storing_ms = self.stores.measure(elections.storing(), now_ms);
+        let is_barred = elections.is_barred.load(Ordering::SeqCst);
+        let may_elect = instance.is_managed() || instance.has_listed_voters();
         Vitals {
             is_disk_failed: instance.store.opened().any(|it| it.log.is_poisoned()),
             unsynced_ms: syncing_ms.max(storing_ms),
             stalled_ms: blocked_ms.saturating_sub(BLOCKED_MS_MAX),
             is_impaired: instance.is_short_of_space() || instance.damage().is_some(),
+            must_yield: instance.is_short_of_space() && instance.has_listed_voters(),
             is_promoting: elections.is_promoting(),
             is_leaving,
-            is_held: is_held(instance),
+            is_held: is_barred || !(may_elect || follows_group(instance)),
+            only_follows: !may_elect,
         }
     }
 }
 
-/// Whether only a command may give this instance a role. One that has neither an operator nor `sync-voters` is about to
-/// leave quorum mode.
-fn is_held(instance: &Instance) -> bool {
-    let is_barred = instance.elections.is_barred.load(Ordering::SeqCst);
-    let may_elect = instance.is_managed() || instance.has_listed_voters();
-    is_barred || !may_elect
+/// Whether an instance without an operator or `sync-voters` is a replica of a group that elects. It is a read replica,
+/// or about to leave quorum mode. An administrator may have pointed it elsewhere since.
+fn follows_group(instance: &Instance) -> bool {
+    if !instance.quorum.is_member() {
+        return false;
+    }
+    let meta = instance.meta();
+    let mut neighbours = instance.neighbours.all().into_iter();
+    meta.role == StoredRole::Replica
+        && neighbours.any(|it| it.server_id == meta.server_id && meta.follow == Some(it.address))
 }
 
 #[cfg(test)]

@@ -5,21 +5,30 @@
 //! have lost its disk, and with it a promise. It becomes a voter only when a majority of the listed instances confirms
 //! that no later leader exists.
 
-use super::promotion::{COLLECT_TIMEOUT, PromotionError, promote};
-use super::request::ASK_TIMEOUT;
+use super::obstacle::WAIVED_WRITES;
+use super::promotion::{COLLECT_TIMEOUT, PromotionError, Voter, promote};
+use super::request::Request;
 use crate::links::Links;
 use crate::node::Node;
 use crate::peers::Port;
 use std::sync::Arc;
 use tandem_instance::caller::call;
 use tandem_instance::identity::Target;
+use tandem_link::neighbours::Neighbours;
 use tandem_link::quorum::{Defeat, Nomination, QuorumError};
 use tandem_proto::admin::AdminCommand;
-use tandem_proto::status::quorum::{Authority, Seats, Term, Voters, are_same_seats, majority_of};
+use tandem_proto::status::quorum::{
+    Authority, Ballot, Mandate, Seats, Term, Voters, are_same_seats, majority_of,
+};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, Role};
 use tandem_proto::{Epoch, InstanceId};
+use tandem_store::SYSTEM;
 use tokio::sync::MutexGuard;
 use tokio::task::{JoinSet, block_in_place};
+
+/// The cause of a wait if this instance answers at no listed address.
+pub(super) const NOT_LISTED: &str =
+    "no address in sync-voters leads to this instance; list it there, with an address in `bind`";
 
 /// The origin of a promotion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,37 +37,70 @@ pub enum Initiative {
     Server,
     /// An administrator has sent `REPLICAOF NO ONE`, which also continues after most disks are lost.
     Administrator,
+    /// The same with `FORCE`, which does not wait for a voter that may have writes that the others have lost.
+    Forced,
+}
+
+/// The outcome of a promotion.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Promoted {
+    /// Number of records that were collected.
+    pub records: u64,
+    /// Whether the voters could not vouch for all acknowledged writes.
+    pub is_waived: bool,
 }
 
 /// The addresses in `sync-voters`, in order, each with the status of its instance if that has answered.
 #[derive(Debug, Default)]
 pub struct Roll(Vec<(Target, Option<InstanceStatus>)>);
 
-fn synced(status: &InstanceStatus) -> Term {
+pub(super) fn synced(status: &InstanceStatus) -> Term {
     status.ballot().synced
 }
 
-fn promised(status: &InstanceStatus) -> Term {
+pub(super) fn promised(status: &InstanceStatus) -> Term {
     status
         .quorum
         .as_ref()
         .map_or_else(Term::default, |it| it.promised)
 }
 
-fn has_voted(status: &InstanceStatus) -> bool {
+pub(super) fn has_voted(status: &InstanceStatus) -> bool {
     synced(status) > Term::default()
 }
 
+/// Whether an instance has keys of clients.
+pub(super) fn has_data(status: &InstanceStatus) -> bool {
+    let mut databases = status.databases.iter();
+    databases.any(|it| it.database != SYSTEM && it.keys > 0)
+}
+
+/// Whether an instance accepts calls from a voter of this data set, unless that is a copy. A command would bypass that
+/// check.
+fn accepts_calls(status: &InstanceStatus, cluster_id: &str) -> bool {
+    status.can_elect && has_voted(status) && status.cluster_id == cluster_id
+}
+
 impl Roll {
-    /// Asks all listed instances, including this one.
+    /// Asks all listed instances, including this one. The copy of a voter that is known at another address counts as
+    /// silent.
     pub async fn call(links: &Links) -> Self {
-        let listed = links.shared.instance.config.read().sync_voters.clone();
+        let instance = &links.shared.instance;
+        let listed = instance.config.read().sync_voters.clone();
+        let limit = instance.call_timeout();
         let mut asked = JoinSet::new();
         for (at, target) in listed.into_iter().enumerate() {
             let peers = links.peers();
+            let instance = Arc::clone(instance);
             asked.spawn(async move {
-                let status = peers.ask(&target, Port::Link, ASK_TIMEOUT).await;
-                (at, target, status.filter(|it| it.can_vote))
+                let status = peers.ask(&target, Port::Link, limit).await;
+                let is_copy = |status: &InstanceStatus| {
+                    let pin = |it: &mut Neighbours| it.pin_of(&status.instance_id).cloned();
+                    has_voted(status)
+                        && instance.neighbours.with(pin).is_some_and(|it| it != target)
+                };
+                let status = status.filter(|it| it.can_vote && !is_copy(it));
+                (at, target, status)
             });
         }
         let mut answers = asked.join_all().await;
@@ -71,7 +113,12 @@ impl Roll {
         )
     }
 
-    fn answers(&self) -> impl Iterator<Item = (&Target, &InstanceStatus)> {
+    /// Returns the number of listed addresses.
+    pub(super) fn listed(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(super) fn answers(&self) -> impl Iterator<Item = (&Target, &InstanceStatus)> {
         self.0
             .iter()
             .filter_map(|(target, status)| Some((target, status.as_ref()?)))
@@ -94,7 +141,7 @@ impl Roll {
         ids
     }
 
-    fn is_complete(&self) -> bool {
+    pub(super) fn is_complete(&self) -> bool {
         self.answers().count() == self.0.len()
     }
 
@@ -130,17 +177,10 @@ impl Roll {
             .unwrap_or_default()
     }
 
-    /// Whether an instance knows of a promotion after this epoch.
-    pub(super) fn has_epoch_above(&self, epoch: Epoch) -> bool {
-        self.answers().any(|(_, it)| it.epoch > epoch)
-    }
-
-    /// Whether this instance should lead a new group: an existing primary does, or else the first without a role
-    /// that may be promoted.
-    pub(super) fn is_founder(&self, instance_id: &InstanceId) -> bool {
-        let candidates = self.answers().filter(|(_, it)| it.role != Role::Replica);
-        let first = candidates.min_by_key(|(_, it)| (it.role == Role::Waiting, it.priority == 0));
-        first.is_some_and(|(_, it)| it.instance_id == *instance_id)
+    /// Whether an instance of a data set knows of a promotion after this epoch.
+    pub(super) fn has_epoch_above(&self, cluster_id: &str, epoch: Epoch) -> bool {
+        self.answers()
+            .any(|(_, it)| it.cluster_id == cluster_id && it.epoch > epoch)
     }
 
     /// Returns an epoch above all that are known or promised.
@@ -205,59 +245,101 @@ impl Roll {
     pub async fn promote(
         &self,
         node: &Arc<dyn Node>,
-        links: &Links,
+        links: &Arc<Links>,
         turn: &MutexGuard<'_, ()>,
         epoch: Epoch,
         initiative: Initiative,
-    ) -> Result<u64, PromotionError> {
-        let own_id = node.instance().meta().instance_id;
-        let Some((_, own)) = self.answers().find(|(_, it)| it.instance_id == own_id) else {
-            let text = "no address in sync-voters leads to this instance; list it there";
-            return Err(Defeat::NoMajority(text.to_owned()).into());
-        };
-        if let Some((target, _)) = self
-            .answers()
-            .find(|(_, it)| synced(it) > synced(own) && it.is_complete())
-        {
-            let text = format!(
-                "{target} has followed a later primary than this instance; promote that one"
-            );
-            return Err(Defeat::NoMajority(text).into());
+    ) -> Result<Promoted, PromotionError> {
+        let quorum = &node.instance().quorum;
+        let version = quorum.former_voters().map_or(1, |it| it.version + 1);
+        let nomination = self.nominate(quorum.id(), epoch, version, initiative);
+        let nomination =
+            nomination.map_err(|text| Defeat::NoMajority(self.with_errors(text, links)))?;
+        if matches!(nomination.authority, Authority::Force | Authority::Waiver) {
+            tracing::warn!("continuing with the data that is left: {WAIVED_WRITES}");
         }
-        let others = || self.answers().filter(|(_, it)| it.instance_id != own_id);
-        let first = others()
-            .find(|(_, it)| it.writable)
-            .map(|(target, _)| target.clone());
-        let from = others().map(|(target, _)| target.clone());
-        let former = node.instance().quorum.former_voters();
-        let mut authority = Authority::Appointment;
-        if initiative == Initiative::Administrator && self.has_outlived_charter() {
-            tracing::warn!(
-                "most voters have lost their data, continuing with the data that is left"
-            );
-            authority = Authority::Force;
-        }
-        let nomination = Nomination {
-            authority,
-            epoch,
-            voters: self
-                .voters(former.map_or(1, |it| it.version + 1), authority)
-                .map_err(|text| Defeat::NoMajority(self.with_errors(text, links)))?,
-            from: from
-                .filter(|target| Some(target) != first.as_ref())
-                .collect(),
-            first,
-        };
+        let is_waived = nomination.authority == Authority::Waiver;
         let records = promote(node, links, turn, nomination, COLLECT_TIMEOUT).await?;
-        self.repoint_others(&**node, epoch).await;
-        Ok(records)
+        if let Some(term) = quorum.leading() {
+            self.repoint_others(links, term).await;
+        }
+        Ok(Promoted { records, is_waived })
     }
 
-    /// Sends `TANDEM FOLLOW` to the listed instances that do not replicate from this one yet. Empty directories and
-    /// earlier releases do not find their leader by themselves.
-    pub(super) async fn repoint_others(&self, node: &dyn Node, epoch: Epoch) {
-        let own_id = node.instance().meta().instance_id;
-        let Some(primary) = self.address_of(&own_id) else {
+    /// Returns the order to promote the instance with this id, or why it cannot be promoted.
+    fn nominate(
+        &self,
+        own_id: &InstanceId,
+        epoch: Epoch,
+        version: u64,
+        initiative: Initiative,
+    ) -> Result<Nomination<Voter>, String> {
+        let Some((_, own)) = self.answers().find(|(_, it)| it.instance_id == *own_id) else {
+            return Err(NOT_LISTED.to_owned());
+        };
+        let others = || self.answers().filter(|(_, it)| it.instance_id != *own_id);
+        if let Some((target, _)) =
+            others().find(|(_, it)| synced(it) > synced(own) && it.is_complete())
+        {
+            return Err(format!(
+                "{target} has followed a later primary than this instance; promote that one"
+            ));
+        }
+        let is_empty = !has_voted(own) && !has_data(own);
+        if is_empty && let Some((target, _)) = others().find(|(_, it)| has_data(it)) {
+            return Err(format!(
+                "{target} has data, and this instance has none; promote that one, or empty it"
+            ));
+        }
+
+        let mut authority = Authority::Appointment;
+        if initiative != Initiative::Server && self.has_outlived_charter() {
+            authority = Authority::Force;
+        }
+        let voters = self.voters(version, authority)?;
+        if initiative != Initiative::Server && self.needs_waiver(own, authority, &voters) {
+            // If all addresses answer, no wait can bring the writes back.
+            if initiative != Initiative::Forced && !self.is_complete() {
+                return Err(format!(
+                    "the voters that answer may have lost writes; start the others, or add FORCE to accept that \
+                     {WAIVED_WRITES}"
+                ));
+            }
+            authority = Authority::Waiver;
+        }
+        let voter = |(target, status): (&Target, &InstanceStatus)| {
+            let (id, target) = (status.instance_id.clone(), target.clone());
+            if accepts_calls(status, &own.cluster_id) {
+                Voter::Listed(id, target)
+            } else {
+                Voter::Newcomer(id, target)
+            }
+        };
+        let first = others().find(|(_, it)| it.writable).map(voter);
+        let from = others().map(voter).filter(|it| Some(it) != first.as_ref());
+        Ok(Nomination {
+            authority,
+            epoch,
+            voters,
+            from: from.collect(),
+            first,
+        })
+    }
+
+    /// Whether a majority answers, but cannot vouch for all acknowledged writes.
+    fn needs_waiver(&self, own: &InstanceStatus, authority: Authority, voters: &Voters) -> bool {
+        let ballots: Vec<Ballot> = self.answers().map(|(_, it)| it.ballot()).collect();
+        let wins = |authority| {
+            Mandate::new(authority, voters, &ballots).is_granted(&own.ballot(), &ballots)
+        };
+        !wins(authority) && wins(Authority::Waiver)
+    }
+
+    /// Points the listed instances that do not replicate from this leader yet at it. Empty directories and earlier
+    /// releases do not find it by themselves.
+    pub(super) async fn repoint_others(&self, links: &Arc<Links>, term: Term) {
+        let own_id = links.shared.instance.quorum.id();
+        let Some(primary) = self.address_of(own_id) else {
             return;
         };
         let follows = |status: &InstanceStatus| {
@@ -265,33 +347,25 @@ impl Roll {
                 .links
                 .iter()
                 .filter(|it| it.kind == LinkKind::Replica);
-            status.epoch == epoch
-                && links.any(|it| it.instance_id == own_id && it.state != LinkState::Connecting)
+            status.epoch == term.epoch
+                && links.any(|it| it.instance_id == *own_id && it.state != LinkState::Connecting)
         };
-        let primary = primary.clone();
-        let command = AdminCommand::Follow { epoch, primary };
         let mut asked = JoinSet::new();
         for (target, status) in self.answers() {
             // A primary in Async mode is not demoted unasked, because its address may be listed by mistake.
             let is_free = !status.writable || status.quorum.is_some();
             // Its elector has dialled this leader, perhaps at another of its addresses.
             let is_joining = status.role == Role::Replica
-                && status.epoch == epoch
+                && status.epoch == term.epoch
                 && status
                     .charter()
-                    .is_some_and(|it| it.is_binding() && it.leader == own_id);
-            if status.instance_id != own_id && is_free && !is_joining && !follows(status) {
-                let (instance, target, command) =
-                    (Arc::clone(node.instance()), target.clone(), command.clone());
-                asked.spawn(async move { call(&instance, &target, &command, ASK_TIMEOUT).await });
+                    .is_some_and(|it| it.is_binding() && it.leader == *own_id);
+            if status.instance_id != *own_id && is_free && !is_joining && !follows(status) {
+                let voter = (status.clone(), target.clone());
+                asked.spawn(repoint(Arc::clone(links), voter, term, primary.clone()));
             }
         }
-        for error in asked.join_all().await.into_iter().filter_map(Result::err) {
-            tracing::debug!(
-                error = &error as &dyn std::error::Error,
-                "failed to repoint a voter"
-            );
-        }
+        asked.join_all().await;
     }
 
     /// Updates appointed voters with the instance ids that answer at the listed addresses.
@@ -331,5 +405,28 @@ impl Roll {
                 .quorum
                 .set_voters(&instance.store, term.epoch, next)
         })
+    }
+}
+
+/// Points a voter at a leader by a call. One that accepts none from there gets `TANDEM FOLLOW`.
+async fn repoint(
+    links: Arc<Links>,
+    (status, at): (InstanceStatus, Target),
+    term: Term,
+    primary: Target,
+) {
+    let instance = &links.shared.instance;
+    let request = Request::Follow(term, primary.clone());
+    let called = links
+        .call_at::<_, ()>(&at, &status.instance_id, &request)
+        .await;
+    if called.is_ok() || accepts_calls(&status, &instance.meta().cluster_id) {
+        return;
+    }
+    let epoch = term.epoch;
+    let command = AdminCommand::Follow { epoch, primary };
+    if let Err(error) = call(instance, &at, &command, instance.call_timeout()).await {
+        let error = &error as &dyn std::error::Error;
+        tracing::debug!(error, "failed to repoint a voter");
     }
 }

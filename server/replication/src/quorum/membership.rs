@@ -85,7 +85,7 @@ impl Census {
             if !instance.quorum.is_bound() {
                 self.roll.seat_newcomers(node, self.term, &leader.voters)?;
             }
-            self.roll.repoint_others(node, self.term.epoch).await;
+            self.roll.repoint_others(links, self.term).await;
         }
         let cluster_id = instance.meta().cluster_id;
         if listed < ELECTORS_MIN || self.roll.has_earlier_release(&cluster_id) {
@@ -100,7 +100,8 @@ impl Census {
         let is_replaced = |id: &InstanceId| address_of(id).is_none_or(|it| taken.contains(&it));
         let voters = choose_voters(current, found, listed, is_replaced);
         if is_due {
-            self.priorities = ask_all(links, voters.clone(), &Request::Priority).await;
+            let limit = instance.call_timeout();
+            self.priorities = ask_all(links, voters.clone(), &Request::Priority, limit).await;
         }
         let own = instance.config.read().replica_priority;
         self.priorities.insert(instance.quorum.id().clone(), own);

@@ -13,7 +13,7 @@ use tandem_instance::base::random::random_u64;
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::caller::Caller;
 use tandem_instance::identity::Target;
-use tandem_link::quorum::{Action, Answer, BALLOT_TIMEOUT_MS, Event, Nomination};
+use tandem_link::quorum::{Action, Answer, Event, Nomination};
 use tandem_proto::admin::{AdminCommand, QuorumCommand};
 use tandem_proto::status::quorum::{Ballot, Term};
 use tandem_proto::{InstanceId, Refusal, ServerId};
@@ -25,7 +25,6 @@ pub use tandem_link::role::PromotionError;
 
 /// Timeout for the records of the other voters, unless a command names one.
 pub(super) const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
-const BALLOT_TIMEOUT: Duration = Duration::from_millis(BALLOT_TIMEOUT_MS);
 
 /// The way in which a candidate reaches a voter.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,6 +33,10 @@ pub enum Voter {
     At(Target),
     /// It had this client port before a restart. The address may belong to another data set by now.
     Remembered(InstanceId, Target),
+    /// It has answered at this address in `sync-voters`, and is called there.
+    Listed(InstanceId, Target),
+    /// The same, but it may accept no calls from this instance, and is then asked by a command.
+    Newcomer(InstanceId, Target),
     /// The charter names it, and it is called at its link port.
     Known(InstanceId),
 }
@@ -53,7 +56,10 @@ impl From<InstanceId> for Voter {
 impl Voter {
     fn address(self, instance: &Instance) -> Option<Target> {
         match self {
-            Self::At(target) | Self::Remembered(_, target) => Some(target),
+            Self::At(target)
+            | Self::Remembered(_, target)
+            | Self::Listed(_, target)
+            | Self::Newcomer(_, target) => Some(target),
             Self::Known(id) => instance.neighbours.address_of(&id),
         }
     }
@@ -64,13 +70,24 @@ impl Voter {
             Self::At(target) => ask_by_command(node, Caller::new(target.clone(), None), term).await,
             Self::Remembered(id, target) => {
                 let mut caller = Caller::new(target.clone(), None);
-                match caller.status(node.instance(), BALLOT_TIMEOUT).await {
+                match caller
+                    .status(node.instance(), node.instance().call_timeout())
+                    .await
+                {
                     Ok(Some(status)) if status.instance_id == *id => {
                         ask_by_command(node, caller, term).await
                     }
                     _ => Answer::Silent,
                 }
             }
+            Self::Listed(id, target) => {
+                let reply = ask_listed(node, id, target, term).await;
+                reply.map_or(Answer::Silent, |it| answer_of(id, it))
+            }
+            Self::Newcomer(id, target) => match ask_listed(node, id, target, term).await {
+                Some(reply) => answer_of(id, reply),
+                None => ask_by_command(node, Caller::new(target.clone(), None), term).await,
+            },
             Self::Known(id) => ask_by_call(node, id, term).await,
         }
     }
@@ -121,17 +138,36 @@ async fn ask_by_call(node: &dyn Node, id: &InstanceId, term: Term) -> Answer {
     };
     let request = Request::Seal(term);
     match links
-        .call::<_, SealReply>(id, &request, BALLOT_TIMEOUT)
+        .call::<_, SealReply>(id, &request, node.instance().call_timeout())
         .await
     {
-        Ok(Ok(ballot)) => Answer::Granted(ballot),
-        Ok(Err(refusal)) => {
-            tracing::info!(voter = %id, refusal, "no ballot");
-            Refusal::parse(&refusal).into()
-        }
+        Ok(reply) => answer_of(id, reply),
         Err(error) => {
             tracing::info!(voter = %id, %error, "no ballot");
             Answer::Silent
+        }
+    }
+}
+
+/// Returns `None` if the call fails, as with a new voter of an earlier release.
+async fn ask_listed(
+    node: &dyn Node,
+    id: &InstanceId,
+    at: &Target,
+    term: Term,
+) -> Option<SealReply> {
+    node.links()?
+        .call_at(at, id, &Request::Seal(term))
+        .await
+        .ok()
+}
+
+fn answer_of(id: &InstanceId, reply: SealReply) -> Answer {
+    match reply {
+        Ok(ballot) => Answer::Granted(ballot),
+        Err(refusal) => {
+            tracing::info!(voter = %id, refusal, "no ballot");
+            Refusal::parse(&refusal).into()
         }
     }
 }
@@ -144,7 +180,11 @@ async fn ask_by_command(node: &dyn Node, mut caller: Caller, term: Term) -> Answ
         server_id: meta.server_id,
     });
     let reply = caller
-        .call(node.instance(), &command.to_args(), BALLOT_TIMEOUT)
+        .call(
+            node.instance(),
+            &command.to_args(),
+            node.instance().call_timeout(),
+        )
         .await;
     let reply = match reply {
         Ok(reply) => reply,
@@ -233,6 +273,9 @@ async fn stand(
                 Some(Event::Sealed(own))
             }
             Action::Collect(voters) => {
+                // A database has one full resync at a time, and no primary will continue these.
+                let paused = links.shared.endpoint.paused.take_all();
+                block_in_place(|| drop(paused));
                 let targets = voters
                     .into_iter()
                     .filter_map(|it| it.address(instance))

@@ -7,12 +7,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::election::Notice;
-use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{Ballot, Charter, Term};
+use tandem_proto::{Address, InstanceId};
 use tokio::task::JoinSet;
-
-/// Timeout for an answer that no failover waits for.
-pub(super) const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A request to another instance of the group. It may arrive twice.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -24,6 +21,8 @@ pub(super) enum Request {
     Seal(Term),
     /// Asks it to store a charter. The answer says whether that has succeeded.
     Adopt(Box<Charter>),
+    /// Asks a listed instance to follow the caller, which leads this term at this address.
+    Follow(Term, Address),
     /// Asks for its `replica-priority`.
     Priority,
 }
@@ -36,6 +35,7 @@ pub(super) async fn ask_all<A: DeserializeOwned + Send + 'static>(
     links: &Arc<Links>,
     mut ids: Vec<InstanceId>,
     request: &Request,
+    timeout: Duration,
 ) -> BTreeMap<InstanceId, A> {
     ids.retain(|id| id != links.shared.instance.quorum.id());
     let mut asked = JoinSet::new();
@@ -43,7 +43,7 @@ pub(super) async fn ask_all<A: DeserializeOwned + Send + 'static>(
         let links = Arc::clone(links);
         let request = request.clone();
         asked.spawn(async move {
-            let answer: A = links.call(&id, &request, ASK_TIMEOUT).await.ok()?;
+            let answer: A = links.call(&id, &request, timeout).await.ok()?;
             Some((id, answer))
         });
     }

@@ -27,7 +27,7 @@ pub async fn step_down(node: &Arc<dyn Node>) -> Leaving {
     let instance = &**node.instance();
     let quorum = &instance.quorum;
     let store = &instance.store;
-    let mut progress = StepDown::begin(instance.routing.is_open() && instance.is_writable());
+    let mut progress = StepDown::begin(instance.routing.has_clients() && instance.is_writable());
     instance.routing.set_leaving(true);
     let mut leaving = Leaving {
         node: Arc::clone(node),

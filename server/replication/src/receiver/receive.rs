@@ -12,12 +12,13 @@ use super::read_write::Transport;
 use crate::exchanges::audit::answer_questions;
 use crate::exchanges::overruled::{self, Exchange};
 use crate::exchanges::questions;
-use crate::handshake::authenticate::{HandshakeError, SourceInfo, introduce};
+use crate::handshake::authenticate::{HandshakeError, introduce};
 use crate::handshake::messages::{Adoption, Agreed, hello};
 use crate::handshake::rivals;
-use crate::peers::call_transport::{card_only, send_over};
+use crate::peers::call_transport::{card_only, send};
 use crate::state::refill::Refill;
 use crate::state::shared::{Settings, Shared};
+use crate::state::spares::{SourceInfo, Spare};
 use crate::state::upstream::Upstream;
 use crate::transport::queue::{QUEUE_FRAMES, Queue, TransportError};
 use crate::transport::shared_socket::{SharedSocket, SharedStream};
@@ -156,8 +157,7 @@ async fn session(
     contact: &mut HandshakeState,
 ) -> Result<(), Failure> {
     let settings = shared.settings_for(&upstream.wanted.target);
-    let mut socket = connect(shared, &upstream.wanted.target).await?;
-    let source = introduce(&settings, &mut socket).await?;
+    let (mut socket, source) = open(shared, &settings, &upstream.wanted.target).await?;
     if source.version < Version::PROOFS {
         // The source has refused the greeting and closed the connection.
         socket = connect(shared, &upstream.wanted.target).await?;
@@ -196,13 +196,32 @@ async fn session(
     pull(shared, upstream, &settings, agreed, socket, lendable).await
 }
 
+/// Returns an authenticated connection: a spare, or a new one if that is sooner.
+async fn open(
+    shared: &Shared,
+    settings: &Settings,
+    target: &Target,
+) -> Result<(Socket, SourceInfo), Failure> {
+    let dial = async {
+        let mut socket = connect(shared, target).await?;
+        let source = introduce(settings, &mut socket).await?;
+        Ok((socket, source))
+    };
+    tokio::select! {
+        biased;
+        Spare { socket, source } = shared.calls.spares.next(target) => Ok((*socket, source)),
+        dialled = Box::pin(dial) => dialled,
+    }
+}
+
 /// Fails if a stranger has taken the address of the source.
 ///
 /// This precedes the hello, from which the stranger would take an epoch and a replica. It follows the connection of the
-/// link, which breaks if the address changes hands afterwards. An earlier release has no card, and passes.
+/// link, which breaks if the address changes hands afterwards. An older connection that still works leads to the same
+/// process. An earlier release has no card, and passes.
 async fn check_source(shared: &Shared, upstream: &Upstream) -> Result<(), Failure> {
     let target = &upstream.wanted.target;
-    let Some(reply) = send_over(shared, target, &mut None, &card_only(shared)).await? else {
+    let Some(reply) = send(shared, target, &card_only(shared)).await? else {
         return Ok(());
     };
     let neighbours = &shared.instance.neighbours;

@@ -5,6 +5,7 @@ use super::sender::Sender;
 use crate::exchanges::audit;
 use crate::exchanges::overruled;
 use crate::handshake::authenticate::{HandshakeError, Purpose, accept_hello};
+use crate::handshake::copies;
 use crate::handshake::messages::{local, remember_as_source, welcome};
 use crate::handshake::rivals;
 use crate::handshake::swaps;
@@ -102,8 +103,9 @@ async fn serve(
             return Box::pin(call_transport::serve(shared, first, &mut socket, address)).await;
         }
         Ok(Purpose::Link(hello)) => {
-            tokio::task::block_in_place(|| answer(shared, &settings, &hello))
-                .map(|answer| (*hello, answer))
+            let checked = copies::check_voter(shared, &hello.instance_id, hello.run).await;
+            let decide = |()| tokio::task::block_in_place(|| answer(shared, &settings, &hello));
+            checked.and_then(decide).map(|answer| (*hello, answer))
         }
     };
     let (hello, answer) = match met {
@@ -147,6 +149,7 @@ struct HelloOutcome {
 
 /// Decides about a hello, and stores the decision if necessary.
 fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOutcome, Refusal> {
+    copies::check_replica(shared, hello)?;
     let instance = &shared.instance;
     let meta = instance.meta();
     let held = hello.databases.iter();

@@ -1,8 +1,10 @@
 //! The connections that are kept between calls, and the queue of incoming requests.
 
+use super::spares::Spares;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_instance::identity::Target;
 use tandem_instance::socket::Socket;
@@ -13,6 +15,8 @@ use tokio::sync::{mpsc, oneshot};
 
 /// Time for which the caller keeps an unused connection. A firewall may drop an older one without notice.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Largest number of unused connections to one address. The elector and the search call side by side.
+const IDLE_MAX: usize = 3;
 /// Largest number of connections on which calls are answered.
 const CALLERS_MAX: usize = 1_024;
 /// Largest number of requests that wait to be handled.
@@ -42,8 +46,12 @@ impl IncomingCall {
     }
 }
 
+/// The unused connections to one address, each with the time of its last use.
+type Idle = Vec<(Box<Socket>, Instant)>;
+
 pub(crate) struct CallState {
-    idle: Mutex<BTreeMap<Target, (Box<Socket>, Instant)>>,
+    idle: Mutex<BTreeMap<Target, Idle>>,
+    pub(crate) spares: Arc<Spares>,
     requests: Mutex<Option<mpsc::Sender<IncomingCall>>>,
     pub(crate) callers: Permits,
 }
@@ -52,26 +60,32 @@ impl CallState {
     pub(crate) fn new() -> Self {
         Self {
             idle: Mutex::default(),
+            spares: Arc::default(),
             requests: Mutex::default(),
             callers: Permits::new(CALLERS_MAX),
         }
     }
 
-    /// Takes the kept connection. A cancelled call drops it, so that no other call reads its reply.
+    /// Takes the connection that was used last. A cancelled call drops it, so that no other call reads its reply.
     pub(crate) fn take_idle(&self, target: &Target) -> Option<Box<Socket>> {
-        self.idle.lock().remove(target).map(|(socket, _)| socket)
+        let (socket, _) = self.idle.lock().get_mut(target)?.pop()?;
+        Some(socket)
     }
 
     pub(crate) fn keep(&self, target: &Target, socket: Box<Socket>) {
-        self.idle
-            .lock()
-            .insert(target.clone(), (socket, Instant::now()));
+        let mut idle = self.idle.lock();
+        let kept = idle.entry(target.clone()).or_default();
+        if kept.len() < IDLE_MAX {
+            kept.push((socket, Instant::now()));
+        }
     }
 
     pub(crate) fn close_unused(&self) {
-        self.idle
-            .lock()
-            .retain(|_, (_, used)| used.elapsed() < IDLE_TIMEOUT);
+        self.spares.close_old();
+        self.idle.lock().retain(|_, kept| {
+            kept.retain(|(_, used)| used.elapsed() < IDLE_TIMEOUT);
+            !kept.is_empty()
+        });
     }
 
     pub(crate) fn open_queue(&self) -> mpsc::Receiver<IncomingCall> {

@@ -14,6 +14,9 @@ pub trait ClientState: Send + Sync {
     /// Applies the users in the system database.
     fn load_users(&self, instance: &Instance) -> Result<(), StoreError>;
 
+    /// Whether a client has to log in.
+    fn needs_login(&self) -> bool;
+
     /// Counts a failed login on the link port. Returns the time by which to delay the refusal.
     fn note_failed_login(&self, from: SocketAddr) -> Duration;
 

@@ -11,7 +11,7 @@
 //! another. Such runs do not count as a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_link::endpoint::is_same_process;
+use tandem_link::run::is_same_process;
 use tandem_proto::InstanceId;
 
 /// Largest number of remembered instances. Beyond it, all are forgotten.

@@ -22,6 +22,8 @@ pub(crate) struct Downstream {
     pub(crate) outbox: Outbox,
     /// Answers to its questions how current this instance is.
     pub(crate) reports: Reports,
+    /// The run in its hello.
+    pub(crate) run: u64,
     /// Version of the protocol on its link.
     pub(crate) version: Version,
     /// Whether its data is compared with this instance's.
@@ -46,6 +48,7 @@ impl Downstream {
             wake: Notify::new(),
             outbox: Outbox::new(hello),
             reports: Reports::new(instance, hello, scope),
+            run: hello.run,
             version: hello.version,
             is_audited: hello.version >= Version::AUDITS && hello.kind != LinkKind::Handover,
             conflicts_wanted: Notify::new(),

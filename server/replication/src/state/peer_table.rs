@@ -26,6 +26,8 @@ struct Entry {
     sighting: Option<Sighting>,
     /// Why the last question has failed, if it has.
     error: Option<String>,
+    /// Why the last exchange of cards has failed, if it has.
+    link_error: Option<String>,
     used: Instant,
 }
 
@@ -57,6 +59,20 @@ impl PeerTable {
         self.change(address, |entry| entry.error = error);
     }
 
+    /// Notes whether and why the link port has failed. Returns whether that has begun or ended.
+    pub(crate) fn note_link_error(&self, address: &Address, error: Option<String>) -> bool {
+        let mut has_changed = false;
+        self.change(address, |entry| {
+            has_changed = entry.link_error.is_some() != error.is_some();
+            entry.link_error = error;
+        });
+        has_changed
+    }
+
+    pub(crate) fn link_error(&self, address: &Address) -> Option<String> {
+        self.entries.lock().get(address)?.link_error.clone()
+    }
+
     pub(crate) fn sighting(&self, address: &Address) -> Option<Sighting> {
         self.entries.lock().get(address)?.sighting.clone()
     }
@@ -77,6 +93,7 @@ impl PeerTable {
         let entry = entries.entry(address.clone()).or_insert(Entry {
             sighting: None,
             error: None,
+            link_error: None,
             used: now,
         });
         entry.used = now;

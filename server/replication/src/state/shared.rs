@@ -203,7 +203,8 @@ impl Shared {
         settings
     }
 
-    /// Whether this instance calls others. Without an operator, only voters and the masters that they have called do.
+    /// Whether this instance calls others. Without an operator, only the instances of a quorum and the masters that they have
+    /// called do.
     /// The relay of `tandem hub` finds its members by itself.
     pub(crate) fn seeks_neighbours(&self) -> bool {
         let instance = &self.instance;
@@ -212,6 +213,7 @@ impl Shared {
         }
         instance.is_managed()
             || instance.has_listed_voters()
+            || instance.quorum.is_member()
             || (instance.is_shared() && !instance.neighbours.all().is_empty())
     }
 

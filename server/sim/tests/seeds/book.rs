@@ -159,7 +159,6 @@ impl World {
         Search {
             sources: sources.copied().map(address).collect(),
             groups: astray.map(|link| link.server_id).collect(),
-            ..Search::default()
         }
     }
 

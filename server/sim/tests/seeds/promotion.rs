@@ -7,7 +7,7 @@ use crate::control::COLLECT_MS;
 use crate::dial::Pull;
 use crate::world::World;
 use std::task::{Poll, ready};
-use tandem_link::quorum::{Action, Answer, BALLOT_TIMEOUT_MS, Departure, Event, StepDown};
+use tandem_link::quorum::{Action, Answer, CALL_TIMEOUT_MS_MIN, Departure, Event, StepDown};
 use tandem_link::role::{PromotionError, Resumption, Role};
 use tandem_link::routing::Phase;
 use tandem_proto::status::LinkKind;
@@ -203,9 +203,10 @@ impl World {
             Action::Ask(voters) => {
                 for &voter in voters {
                     let seal = Command::Seal(term, self.name(at));
-                    promotion
-                        .asked
-                        .push((voter, self.call((at, voter), vec![seal], BALLOT_TIMEOUT_MS)));
+                    promotion.asked.push((
+                        voter,
+                        self.call((at, voter), vec![seal], CALL_TIMEOUT_MS_MIN),
+                    ));
                 }
             }
             Action::Collect(sources) => {

@@ -63,6 +63,11 @@ pub(super) struct DatabaseProgress {
 }
 
 impl DatabaseProgress {
+    /// Whether the receiver has synced all records that it has acknowledged.
+    pub(super) fn is_synced(&self) -> bool {
+        self.durable_lsn >= self.applied_lsn
+    }
+
     /// Creates the progress of a receiver that needs the log from `start_lsn`. `numbering` is its
     /// table of origins.
     pub(super) fn new(

@@ -73,14 +73,18 @@ impl std::fmt::Debug for SourceSession {
 }
 
 impl Drop for SourceSession {
-    /// Tells the elector which records a voter has acknowledged. If it had to sync them, the last ones did not count yet.
+    /// Tells the elector which records a voter has acknowledged. If it had to sync them, only databases in which
+    /// it has done so count.
     fn drop(&mut self) {
         let receiver = &self.receiver;
-        let Some((term, Some(false))) = *receiver.voting.lock() else {
+        let Some((term, Some(must_sync))) = *receiver.voting.lock() else {
             return;
         };
         let extent = |number: &StoredDatabase| {
-            let database = receiver.progress(*number, |it| Arc::clone(&it.database))?;
+            let counted = |it: &mut DatabaseProgress| {
+                (!must_sync || it.is_synced()).then(|| Arc::clone(&it.database))
+            };
+            let database = receiver.progress(*number, counted)??;
             Extent::of(&database, &receiver.acknowledged(&database)?)
         };
         let extents = self.feeds.keys().filter_map(extent).collect();

@@ -73,6 +73,13 @@ impl Caller for Client {
         if is_listening_in_resp2(context.session) && !spec.rules.contains(Rules::WHILE_SUBSCRIBED) {
             return Err(not_while_subscribed(spec).into());
         }
+        let (route, routing) = (&context.session.route, &context.server.instance.routing);
+        if routing.is_newcomer() && !route.is_tool {
+            check_newcomer(request)?;
+        }
+        if routing.is_former_client(route.opened_ms) && !route.is_tool {
+            check_former_client(request)?;
+        }
         if context.server.instance.service() != Service::Open {
             check_return(context.server, spec)?;
         }
@@ -119,6 +126,7 @@ impl Caller for Client {
         if is_too_stale(context.server, spec) {
             return Err(context.server.stale_reason().into());
         }
+        context.session.route.changes_roles |= spec.rules.contains(Rules::CHANGES_ROLE);
         let awaited = &mut context.session.awaited;
         if spec.shows_data(request.args) {
             awaited.shown.get_or_insert(context.turn.quorum.generation);
@@ -202,6 +210,28 @@ fn check_standby(session: &Session, request: Request<'_>) -> Result<(), Denial> 
     )))
 }
 
+/// Refuses reads from a voter that has none of its group's data. It may have the address of a lost primary.
+#[cold]
+fn check_newcomer(request: Request<'_>) -> Result<(), Denial> {
+    let spec = request.spec();
+    if spec.is_write() || !spec.shows_data(request.args) || spec.flags.contains(Flags::STALE) {
+        return Ok(());
+    }
+    let text = "this instance has no data yet, and waits for the others in sync-voters";
+    Err(Refusal::fixed(Code::MasterDown, text).into())
+}
+
+/// Disconnects a client that may take this replica for the primary, before it gets old data. Its writes are left to
+/// [`deny_write`].
+#[cold]
+fn check_former_client(request: Request<'_>) -> Result<(), Denial> {
+    let spec = request.spec();
+    if !spec.is_write() && spec.shows_data(request.args) && spec.id != CommandId::Tandem {
+        return Err(Denial::Dismissed);
+    }
+    Ok(())
+}
+
 /// Decides how a client learns that its write is refused.
 ///
 /// If a client of the `rw-port` finds that the port is no longer served, the role was lost during this turn. The next
@@ -209,7 +239,12 @@ fn check_standby(session: &Session, request: Request<'_>) -> Result<(), Denial> 
 #[cold]
 fn deny_write(context: &Context<'_>, refusal: Refusal) -> Denial {
     let instance = &context.server.instance;
-    if context.session.route.is_rw && !instance.routing.serves() && instance.closes_silently() {
+    let route = &context.session.route;
+    let is_former = instance.routing.is_former_client(route.opened_ms) && !route.is_tool;
+    if is_former && instance.routing.is_late_arrival(route.opened_ms) {
+        Denial::Disconnected(refusal)
+    } else if is_former || (route.is_rw && !instance.routing.serves() && instance.closes_silently())
+    {
         Denial::Dismissed
     } else {
         Denial::Refused(refusal)

@@ -3,6 +3,7 @@
 use super::Worker;
 use crate::commands::end_departed_subscriptions;
 use crate::net::admit::admit;
+use crate::net::connection::Hold;
 use crate::net::socket::has_left;
 use crate::state::session::Session;
 use std::ops::RangeInclusive;
@@ -21,6 +22,11 @@ fn is_recalled(session: &Session, age_ms: &RangeInclusive<u64>) -> bool {
         && route.side == Side::Internal
         && session.feed.outlet.is_none()
         && age_ms.contains(&(session.live.since.elapsed().as_millis() as u64))
+}
+
+/// Whether a former primary closes this connection before it asks for data.
+fn is_application(session: &Session) -> bool {
+    !session.route.is_tool && !session.route.changes_roles && session.feed.outlet.is_none()
 }
 
 impl Worker {
@@ -111,10 +117,27 @@ impl Worker {
         }
     }
 
-    /// Ends the connections to the `rw-port` if this instance is not its holder any more.
+    /// Ends the connections to the `rw-port` if this instance is not its holder any more, or those to the client port
+    /// that takes its place.
     fn dismiss_rw_clients(&mut self) {
-        if !self.server.instance.routing.is_open() {
+        let routing = &self.server.instance.routing;
+        if routing.drains_client_port() {
+            self.dismiss(is_application);
+        } else if !routing.is_open() {
             self.dismiss(|it| it.route.is_rw);
+        }
+    }
+
+    /// Closes the connections of applications once the role of primary is lost, so that they ask for the next one.
+    pub(super) fn close_former_clients(&mut self) {
+        let until_ms = self.server.instance.routing.former_clients_until_ms();
+        if std::mem::replace(&mut self.former_clients_until_ms, until_ms) >= until_ms {
+            return;
+        }
+        let is_former = |it: &Session| is_application(it) && it.route.opened_ms < until_ms;
+        self.dismiss(is_former);
+        for (_, connection) in &mut self.connections {
+            connection.closing |= is_former(&connection.session) && connection.hold == Hold::Open;
         }
     }
 

@@ -40,6 +40,10 @@ pub struct Route {
     pub is_stray: bool,
     /// Whether it has sent a `TANDEM` command. The operator and the tools mean this very instance.
     pub is_tool: bool,
+    /// Whether it has sent a command that changes a role, and so may want to watch the outcome.
+    pub changes_roles: bool,
+    /// Uptime at which it was accepted.
+    pub opened_ms: u64,
     /// The network that the client has come from.
     pub side: Side,
 }

@@ -15,6 +15,9 @@ pub enum Authority {
     Appointment,
     /// It stands by itself, which the latest charter must allow.
     Election,
+    /// A command has named it, and the promises of a majority suffice even if those voters may have lost acknowledged
+    /// writes.
+    Waiver,
     /// A command has named it, and overrides any charter. Acknowledged writes may be lost.
     Force,
 }
@@ -56,11 +59,11 @@ impl Mandate {
                     charter.is_transitional = false;
                     charter.mode = ElectionMode::Appointed;
                 }
-                Authority::Appointment if ballots.iter().any(casts_doubt) => {
+                Authority::Appointment | Authority::Waiver if ballots.iter().any(casts_doubt) => {
                     charter.is_transitional = charter.is_in_force();
                     charter.mode = ElectionMode::Appointed;
                 }
-                Authority::Appointment | Authority::Election => {}
+                Authority::Appointment | Authority::Election | Authority::Waiver => {}
             }
         }
         let binding = charter.as_ref().filter(|it| it.is_binding());
@@ -89,6 +92,11 @@ impl Mandate {
         let may_vote = |it: &&Ballot| self.authority != Authority::Election || it.charter.is_some();
         let valid = || ballots.iter().filter(may_vote);
         let promised: BTreeSet<&InstanceId> = valid().map(|it| &it.id).collect();
+        if self.authority == Authority::Waiver {
+            let in_force = self.charter.iter().filter(|it| it.is_in_force());
+            let mut sets = in_force.map(|it| &it.voters).chain([&self.voters]);
+            return sets.all(|it| it.has_majorities(|id| promised.contains(id)));
+        }
         let counted = valid().filter_map(|it| it.clone().counted_for(own.synced));
         let counted: Vec<Ballot> = counted.collect();
         if !self.admits(&own.id) || !self.voters.are_covered_by(&counted) {
@@ -108,7 +116,7 @@ impl Mandate {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Authority::{Appointment, Election, Force};
+    use Authority::{Appointment, Election, Force, Waiver};
     use ElectionMode::{Appointed, Automatic, Paused};
 
     fn voters(ids: &str) -> Voters {
@@ -156,6 +164,23 @@ mod tests {
             let mandate = Mandate::new(authority, &voters(named), &ballots);
             let is_granted = mandate.is_granted(&ballots[0], &ballots);
             assert_eq!(is_granted, wins, "{authority:?} {mode} {named} {ids}");
+        }
+    }
+
+    #[test]
+    fn a_waiver_accepts_doubtful_voters_but_no_minority() {
+        for (authority, ids, wins) in [
+            (Appointment, "abc", false),
+            (Waiver, "abc", true),
+            (Waiver, "abx", false),
+        ] {
+            let mut ballots = ballots(Automatic, ids);
+            for ballot in &mut ballots {
+                ballot.is_doubtful = true;
+            }
+            let mandate = Mandate::new(authority, &voters("abx"), &ballots);
+            let is_granted = mandate.is_granted(&ballots[0], &ballots);
+            assert_eq!(is_granted, wins, "{authority:?} {ids}");
         }
     }
 
