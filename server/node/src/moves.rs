@@ -45,8 +45,13 @@ const FIRST_MAP_TIMEOUT: Duration = Duration::from_millis(500);
 /// afterwards, and a quorum would pause if all did so at once.
 const DISCARD_PERIOD_MS: u64 = 500;
 
-/// Carries out the moves of the map until the runtime stops.
+/// Keeps the definitions current, and carries out the moves of the map, until the runtime stops.
 pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
+    if server.stores_definitions() {
+        // Before the first client, which may call a stored script.
+        sharing::refresh_or_log(server);
+        server.spawn(sharing::run(Arc::clone(server)));
+    }
     if server.instance.shards.is_enabled() {
         let held = Arc::downgrade(server);
         let tell_clients = move |has_left| {
@@ -60,7 +65,6 @@ pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
         on_change.get_or_init(|| OnChange(Box::new(tell_clients)));
         server.spawn(supervise(Arc::clone(server), Arc::clone(shared)));
         server.spawn(announce::run(Arc::clone(server), Arc::clone(shared)));
-        server.spawn(sharing::run(Arc::clone(server)));
         // No move has waited for a replaced volume, so its copies may have writes that the new shard lacks.
         if !deployment::is_salvage() {
             server.spawn(remove_leftovers(Arc::clone(server), Arc::clone(shared)));

@@ -27,8 +27,8 @@ pub trait Node: Send + Sync {
     /// Returns the reply to `TANDEM STATUS`.
     fn status(&self, links: &Links) -> InstanceStatus;
 
-    /// Applies the users in the system database.
-    fn load_users(&self) -> Result<(), StoreError>;
+    /// Applies the users, scripts and settings in the system database.
+    fn load_definitions(&self) -> Result<(), StoreError>;
 
     /// Delays new commands on data.
     fn pause_data(self: Arc<Self>) -> CommandPause;

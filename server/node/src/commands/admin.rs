@@ -10,8 +10,6 @@ use crate::report::info;
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
 use crate::state::sharing::{Edit, SHARED_SETTINGS};
-use crate::state::turn::Turn;
-use std::sync::Arc;
 use tandem_config::Effect;
 use tandem_instance::base::background::Task;
 use tandem_proto::command::{CommandId, answer_command, write_help};
@@ -45,7 +43,7 @@ pub(super) fn run(
             let text = info::render(server, &sections);
             reply.verbatim(*b"txt", text.as_bytes());
         }
-        CommandId::Config => config(server, args, reply, context.turn),
+        CommandId::Config => config(context, args, reply),
         CommandId::Time => {
             let micros = std::time::SystemTime::now()
                 .duration_since(std::time::UNIX_EPOCH)
@@ -104,7 +102,9 @@ fn lolwut(args: &[&[u8]], reply: &mut Reply<'_>) {
     reply.verbatim(*b"txt", text.as_bytes());
 }
 
-fn config(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mut Turn) {
+fn config(context: &mut Context<'_>, args: &[&[u8]], reply: &mut Reply<'_>) {
+    let server = context.server;
+    let turn = &mut *context.turn;
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
         (b"get", patterns) => {
@@ -133,7 +133,13 @@ fn config(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mu
                 .iter()
                 .map(|[k, v]| (k.as_str(), v.as_str()))
                 .collect();
-            match server.define(|edits| set(server, &pairs, edits)) {
+            // The operator sets each instance by itself. A stored value would return after its key has left the resource.
+            let outcome = if context.session.route.is_tool && !server.instance.shards.is_enabled() {
+                set(server, &pairs, &mut Vec::new())
+            } else {
+                server.define(|edits| set(server, &pairs, edits))
+            };
+            match outcome {
                 Ok(effect) => {
                     for warning in &effect.warnings {
                         tracing::warn!(warning = warning.as_str(), "CONFIG SET");

@@ -193,7 +193,7 @@ impl Definitions {
 
     /// Whether they are those of a release that shares them.
     pub(super) fn are_stamped(&self) -> bool {
-        !self.stamps.is_empty()
+        self.stamps.contains_key(&[][..])
     }
 
     /// Returns a digest of the stamps, which cover the values.
@@ -221,6 +221,15 @@ impl Definitions {
         }
         self.stamps.entry(Vec::new()).or_default();
         self.forget_removals();
+    }
+
+    /// Applies edits in a group that shares nothing with others. Only settings need a stamp, for their time.
+    pub(super) fn stamp_settings(&mut self, edits: Vec<Edit>, now: Stamp) {
+        let rewritten = self.apply(edits).into_iter();
+        for field in rewritten.filter(|it| Kind::Setting.has_field(it)) {
+            let stamp = self.next_stamp(&field, true, now);
+            self.stamps.extend(stamp.map(|it| (field, it)));
+        }
     }
 
     /// Applies edits. Returns the fields that need a new stamp even if their value is the same.
@@ -344,6 +353,10 @@ impl Definitions {
         let value = String::from_utf8_lossy(self.settings.get(key.as_bytes())?);
         let stamp = self.stamps.get(&Kind::Setting.field(key.as_bytes()))?;
         Some((value.into_owned(), Version::decode(stamp).time))
+    }
+
+    pub(super) fn forget_setting(&mut self, key: &str) {
+        self.settings.remove(key.as_bytes());
     }
 
     /// Leaves out what the others have.

@@ -1,4 +1,5 @@
-//! Keeps the [definitions](super::definitions) of all shards equal, and puts them into effect on each instance.
+//! Stores the [definitions](super::definitions) of a group, keeps those of all shards equal, and puts them into effect
+//! on each instance.
 //!
 //! Every shard compares its digest with that of the first shard, and they merge if those differ. A shard that receives
 //! a partition also merges with the old one, which refuses the switch if its definitions have changed since.
@@ -12,7 +13,7 @@ use anyhow::{Context as _, Result, anyhow, ensure};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tandem_config::Effect;
+use tandem_config::{Config, Effect};
 use tandem_instance::caller::Caller;
 use tandem_link::shards::{Layout, leave};
 use tandem_merge::Stamp;
@@ -38,17 +39,14 @@ pub(super) const REPLY_BYTES_MAX: usize = 1 << 30;
 
 /// Shares the definitions until the runtime stops.
 pub(super) async fn run(server: Arc<Server>) {
-    let now = server.instance.clock.now();
-    server.sharing.applied.lock().begun.get_or_insert(now);
     // The exchange has a loop of its own, so that a silent shard does not hold up the local changes.
     let stored = tokio::sync::Notify::new();
     let mut line = None;
     let storing = async {
         loop {
             drop(timeout(PERIOD, server.sharing.changed.notified()).await);
-            if let Err(error) = block_in_place(|| refresh(&server)) {
-                // Failures of the disk are reported elsewhere.
-                tracing::debug!(%error, "failed to update the definitions");
+            if !is_current(&server) {
+                block_in_place(|| refresh_or_log(&server));
             }
             stored.notify_one();
         }
@@ -221,17 +219,34 @@ pub(super) fn merge(server: &Server, theirs: &Definitions) -> Result<Definitions
     })
 }
 
+/// Whether nothing has changed since the last [`update`], and none is running.
+fn is_current(server: &Server) -> bool {
+    let Some(applied) = server.sharing.applied.try_lock() else {
+        return false;
+    };
+    let has_changed = match &applied.watches[..] {
+        [] => applied.begun.is_none() || server.instance.store.get(SYSTEM).is_some(),
+        watches => watches.iter().any(|it| it.load(Ordering::Relaxed)),
+    };
+    let lacks_stamps = applied.digest.is_empty() && is_stamping(server);
+    let has_changed = has_changed || (applied.has_overridden && is_unsharded_primary(server));
+    drop(applied);
+    !has_changed && !lacks_stamps && server.sharing.edits.lock().is_empty()
+}
+
 /// Runs an [`update`] if anything has changed since the last one. Blocks.
 fn refresh(server: &Server) -> Result<(), StoreError> {
-    let applied = server.sharing.applied.lock();
-    let is_current =
-        !applied.watches.is_empty() && !applied.watches.iter().any(|it| it.load(Ordering::Relaxed));
-    let lacks_stamps = applied.digest.is_empty() && is_stamping(server);
-    drop(applied);
-    if is_current && !lacks_stamps && server.sharing.edits.lock().is_empty() {
+    if is_current(server) {
         return Ok(());
     }
     update(server, |_| {}).map(drop)
+}
+
+/// Like [`refresh`], for a caller that goes on in any case. Failures of the disk are reported elsewhere.
+pub(crate) fn refresh_or_log(server: &Server) {
+    if let Err(error) = refresh(server) {
+        tracing::debug!(%error, "failed to update the definitions");
+    }
 }
 
 /// Whether this instance writes the stamps. Without a map, a shard cannot tell whether its definitions are in use.
@@ -259,6 +274,10 @@ fn update(
     let edits = std::mem::take(&mut *server.sharing.edits.lock());
     let now = instance.clock.now();
     applied.begun.get_or_insert(now);
+    let stores_edits = !edits.is_empty() && is_unsharded_primary(server);
+    if stores_edits {
+        instance.store.open_stored(SYSTEM)?;
+    }
     let Some(system) = instance.store.get(SYSTEM) else {
         return Ok(Definitions::default());
     };
@@ -266,6 +285,15 @@ fn update(
     let mut locked = system.lock_keys(keys.clone(), now)?;
     let old = locked.read(|view| Definitions::read(&view.draft()))?;
     let mut new = old.clone();
+    if is_unsharded_primary(server) && locked.own().is_some() {
+        // It would otherwise return when its key leaves the configuration.
+        let config = instance.config.read();
+        let overridden = SHARED_SETTINGS.into_iter().filter(|key| {
+            let setting = old.setting(key);
+            setting.is_some_and(|(_, time)| is_overridden(&config, &applied, key, time))
+        });
+        overridden.for_each(|key| new.forget_setting(key));
+    }
     let is_stamping = is_stamping(server) && locked.own().is_some();
     if is_stamping {
         if earlier::are_left_over(server, &old) {
@@ -279,6 +307,10 @@ fn update(
         };
         new.stamp(edits, time);
         change(&mut new);
+    } else if stores_edits && locked.own().is_some() {
+        new.stamp_settings(edits, now);
+    }
+    if is_stamping || new != old {
         let ((), effects) = locked.draft(|draft| new.write(&old, draft))?;
         locked.commit(&effects)?;
     }
@@ -291,7 +323,7 @@ fn update(
     drop(locked);
     if new != old {
         system.flush_all()?;
-        instance.announce_log();
+        server.log_grew();
         server.frontend.users.load_stored(instance)?;
     }
     let effect = apply(server, &new, &mut applied);
@@ -322,9 +354,11 @@ fn apply_scripts(server: &Server, scripts: &Fields, applied: &mut Applied) {
     {
         server.scripts.remove(digest);
     }
-    let added = scripts
-        .iter()
-        .filter(|(digest, _)| applied.scripts.binary_search(digest).is_err());
+    // A replica may have flushed its cache.
+    let is_cached = |digest: &[u8]| digest.try_into().is_ok_and(|it| server.scripts.has(it));
+    let is_applied =
+        |digest: &Vec<u8>| applied.scripts.binary_search(digest).is_ok() && is_cached(digest);
+    let added = scripts.iter().filter(|(digest, _)| !is_applied(digest));
     for script in added.filter_map(|(_, body)| Script::parse(body).ok()) {
         server.scripts.add(script, true);
     }
@@ -334,20 +368,34 @@ fn apply_scripts(server: &Server, scripts: &Fields, applied: &mut Applied) {
 fn apply_settings(server: &Server, stored: &Definitions, applied: &mut Applied) -> Effect {
     let mut effect = Effect::default();
     let mut config = server.instance.config.write();
+    applied.has_overridden = false;
     for key in SHARED_SETTINGS {
         let Some((value, time)) = stored.setting(key) else {
             continue;
         };
-        // The configuration takes precedence over changes from before the start.
-        let is_overridden = config.named.contains(key) && Some(time) < applied.begun;
+        let is_overridden = is_overridden(&config, applied, key, time);
+        applied.has_overridden |= is_overridden;
         let previous = applied.settings.insert(key, time);
         if previous == Some(time) || is_overridden {
             continue;
         }
         match config.set(&[(key, &value)]) {
-            Ok(one) => effect.changed.extend(one.changed),
+            Ok(one) if one.changed.is_empty() => {}
+            Ok(one) => {
+                tracing::info!(key, value, "applied a stored setting");
+                effect.changed.extend(one.changed);
+            }
             Err(error) => tracing::warn!(key, %error, "failed to apply a setting of the cluster"),
         }
     }
     effect
+}
+
+/// Whether the configuration takes precedence over a setting from this time, which it does up to the start.
+fn is_overridden(config: &Config, applied: &Applied, key: &str, time: Stamp) -> bool {
+    config.named.contains(key) && Some(time) < applied.begun
+}
+
+fn is_unsharded_primary(server: &Server) -> bool {
+    server.instance.is_writable() && !server.instance.shards.is_enabled()
 }

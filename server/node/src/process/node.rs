@@ -1,5 +1,6 @@
 //! The server as replication sees it.
 
+use crate::moves::sharing;
 use crate::report::status::status;
 use crate::state::pause::Paused;
 use crate::state::pause_guard::PauseGuard;
@@ -32,7 +33,10 @@ impl Node for Server {
         status(self, links)
     }
 
-    fn load_users(&self) -> Result<(), StoreError> {
+    fn load_definitions(&self) -> Result<(), StoreError> {
+        if self.stores_definitions() {
+            sharing::refresh_or_log(self);
+        }
         self.frontend.users.load_stored(&self.instance)
     }
 

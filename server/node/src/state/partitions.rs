@@ -1,7 +1,6 @@
 //! The databases that clients see. In a shard, those are the partitions that it serves, which together are database 0.
 
 use super::server::Server;
-use super::sharing::Edit;
 use crate::notify::tracking::Tracker;
 use std::sync::{Arc, Weak};
 use tandem_instance::Instance;
@@ -10,16 +9,6 @@ use tandem_proto::StoredDatabase;
 use tandem_store::Listener;
 
 impl Server {
-    /// Runs a change of the definitions, and in a shard passes on the edits that it adds.
-    pub(crate) fn define<T>(&self, change: impl FnOnce(&mut Vec<Edit>) -> T) -> T {
-        if !self.instance.shards.is_enabled() {
-            return change(&mut Vec::new());
-        }
-        let result = change(&mut self.sharing.edits.lock());
-        self.sharing.changed.notify_one();
-        result
-    }
-
     /// Iterates over the stored databases that a client sees as one while it has selected `selected`.
     pub(crate) fn parts_of(
         &self,

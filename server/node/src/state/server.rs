@@ -9,7 +9,7 @@ use super::loads::Loads;
 use super::pause::{CutOverPause, Pause};
 use super::rate_limits::RateLimits;
 use super::scripts::Scripts;
-use super::sharing::Sharing;
+use super::sharing::{Edit, Sharing};
 use super::site_hold::SiteHold;
 use super::tuning::Tuning;
 use super::turn::OutputLimits;
@@ -195,6 +195,23 @@ impl Server {
         };
         self.latency.note(event, took);
         self.instance.logs.announce_durable();
+    }
+
+    /// Whether scripts and settings are stored: in a shard, and in a group whose primary changes by itself.
+    pub(crate) fn stores_definitions(&self) -> bool {
+        let instance = &self.instance;
+        let is_group = instance.is_managed() || instance.has_listed_voters();
+        instance.shards.is_enabled() || (is_group && !instance.config.read().hub)
+    }
+
+    /// Runs a change of the definitions, and passes on the edits that it adds if those are stored.
+    pub(crate) fn define<T>(&self, change: impl FnOnce(&mut Vec<Edit>) -> T) -> T {
+        if !self.stores_definitions() {
+            return change(&mut Vec::new());
+        }
+        let result = change(&mut self.sharing.edits.lock());
+        self.sharing.changed.notify_one();
+        result
     }
 
     /// Whether protected mode rejects clients from this address.

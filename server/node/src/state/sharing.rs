@@ -1,4 +1,4 @@
-//! The changes of definitions that commands have made, on their way to the other shards.
+//! The changes of definitions that commands have made, on their way to the other instances and shards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,6 +74,8 @@ pub(crate) struct Applied {
     /// The time of the start, and of each setting's last change.
     pub(crate) begun: Option<Stamp>,
     pub(crate) settings: BTreeMap<&'static str, Stamp>,
+    /// Whether the configuration overrides a stored setting.
+    pub(crate) has_overridden: bool,
 }
 
 #[derive(Debug, Default)]

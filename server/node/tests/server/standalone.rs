@@ -5,6 +5,7 @@ mod copies;
 mod distance;
 mod founding;
 mod power;
+mod setup;
 mod takeover;
 
 use crate::support::{Site, until};

@@ -310,8 +310,8 @@ async fn open_when_established(node: Arc<dyn Node>, term: Term) {
     let quorum = &instance.quorum;
     let is_decided = || quorum.is_established() || quorum.leading() != Some(term);
     instance.logs.readable.until(is_decided).await;
-    // The changes of users that waited in the previous term are committed now.
-    if let Err(error) = block_in_place(|| node.load_users()) {
+    // The changes of users, scripts and settings that waited in the previous term are committed now.
+    if let Err(error) = block_in_place(|| node.load_definitions()) {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(error, "failed to load users");
     }
