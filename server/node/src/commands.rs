@@ -21,6 +21,7 @@ mod cluster;
 mod command_log;
 mod compact;
 mod compile;
+mod confirm;
 mod conflicts;
 mod connection;
 mod context;
@@ -41,6 +42,7 @@ mod latency;
 mod long_read;
 mod memory;
 mod migrate;
+mod moving;
 mod pubsub;
 mod quorum;
 mod replication;
@@ -221,6 +223,7 @@ fn deny(
     };
     context.session.awaited.detached = None;
     migrate::abandon(context.session, reply, start);
+    moving::abandon(context.session, reply, start);
     ControlFlow::Continue(flow)
 }
 
@@ -260,6 +263,8 @@ fn dispatch(context: &mut Context<'_>, step: Step<'_>, reply: &mut Reply<'_>) ->
         blocking::run(context, step, reply)
     } else if detached::may_be_long(step) {
         detached::run(context, step, reply)
+    } else if step.spec.id == CommandId::Move && moving::applies(context) {
+        moving::run(context, step, reply)
     } else if step.spec.mode == Mode::Data {
         data::run(context, step, reply).map(|()| Flow::Next)
     } else {

@@ -10,7 +10,7 @@ use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_execute::{CopyRequest, Env, LargeGroup, copy_across, execute, fast, keys_by_content};
 use tandem_merge::{EffectWriter, Stamp};
 use tandem_proto::StoredDatabase;
@@ -235,7 +235,7 @@ fn several(
             reply.refusal(&OUT_OF_RANGE);
             return Ok(());
         };
-        return copy_between(context, &request, target, reply);
+        return copy_between(context, &request, target, Removal::Now, reply).map(drop);
     }
     let keys = || spec.keys_in(args);
     let locked = database.lock_keys(keys(), turn.now)?;
@@ -320,14 +320,25 @@ fn remove_in_parts<'k>(
     Ok(())
 }
 
+/// When `MOVE` removes its key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Removal {
+    Now,
+    /// The caller removes it.
+    Later,
+}
+
 /// Runs `COPY` or `MOVE` into another database. This writes a record to the target, and for `MOVE`
 /// one to the source. After a crash between the two, both databases have the key.
-fn copy_between(
+///
+/// If a removal is left to the caller, returns a flag that is set when the key changes.
+pub(super) fn copy_between(
     context: &mut Context<'_>,
     request: &CopyRequest<'_>,
     target: StoredDatabase,
+    when: Removal,
     reply: &mut Reply<'_>,
-) -> Result<(), StoreError> {
+) -> Result<Option<Arc<AtomicBool>>, StoreError> {
     let server = context.server;
     let session = &mut *context.session;
     let turn = &mut *context.turn;
@@ -354,7 +365,10 @@ fn copy_between(
     })?;
     let has_changed = !turn.effects.is_empty();
     commit(&mut into, session, turn)?;
-    if let Some(receipt) = source.commit(&removal)? {
+    let mut watch = None;
+    if when == Removal::Later {
+        watch = has_changed.then(|| source.watch(request.source));
+    } else if let Some(receipt) = source.commit(&removal)? {
         note(source.number(), &receipt, session, turn);
     }
     if has_changed {
@@ -363,7 +377,7 @@ fn copy_between(
     }
     drop(source);
     serve_waiting(server, to, into, turn);
-    Ok(())
+    Ok(watch)
 }
 
 /// Adds the statistics of a turn to those of the server.

@@ -4,12 +4,15 @@
 //! begin: dump and watch the keys ─▶ job: RESTORE at the target ─▶ finish: remove those acknowledged and unchanged
 //! ```
 //!
+//! In quorum mode, the job first waits until a majority has the dumped values.
+//!
 //! The second run is admitted like any write, so it obeys a pause, a change of the role and the loss of a majority. If it
 //! is refused or never happens, both servers have the keys, and a refusal says so.
 
 mod target;
 
 use super::atomic::{self, AtomicBatch, Needs, Outcome};
+use super::confirm;
 use super::context::Context;
 use super::data::run_on;
 use super::eval::run_script;
@@ -20,12 +23,18 @@ use crate::state::session::{Delivery, Migration, Session, Watched, Watches};
 use crate::state::turn::Turn;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use tandem_link::quorum::Passage;
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::value::{Value, decode};
 use tandem_proto::{Code, Refusal};
 use tandem_store::{LockedView, StoreError};
 use target::{Dumped, Request};
+
+const UNCONFIRMED: Refusal = Refusal::fixed(
+    Code::NoReplicas,
+    "no majority of the group has confirmed the values, so none was sent; try again",
+);
 
 pub(super) fn run(
     context: &mut Context<'_>,
@@ -130,8 +139,21 @@ fn begin(
     let delivery = Arc::new(OnceLock::new());
     let shared = Arc::clone(&delivery);
     session.migration = Some(Box::new(Migration { watched, delivery }));
+    let barrier = confirm::barrier(context);
+    let instance = Arc::clone(&server.instance);
     Ok(Flow::RetryAfter(Box::pin(async move {
-        let delivered = target::deliver(&request, dumps).await;
+        let is_confirmed = match &barrier {
+            Some(barrier) => confirm::passage(&instance, barrier).await == Passage::Open,
+            None => true,
+        };
+        let delivered = if is_confirmed {
+            target::deliver(&request, dumps).await
+        } else {
+            Delivery {
+                failure: Some(UNCONFIRMED),
+                ..Delivery::default()
+            }
+        };
         shared.get_or_init(|| delivered);
         Vec::new()
     })))

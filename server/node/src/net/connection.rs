@@ -325,12 +325,13 @@ impl Connection {
         self.eof
     }
 
-    /// Whether commands can be run: none is pending, and there are not too many unsent replies.
+    /// Whether commands can be run: none is pending, and there are not too many unsent replies. A `MOVE` goes on
+    /// regardless of those, because the other clients wait for it.
     pub(crate) fn may_run(&self) -> bool {
         self.hold == Hold::Open
             && !self.is_withheld
             && !self.closing
-            && self.unsent() < UNSENT_BYTES_MAX
+            && (self.unsent() < UNSENT_BYTES_MAX || self.session.moving.is_some())
     }
 
     /// Whether the client has received all replies and no further request was read.

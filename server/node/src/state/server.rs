@@ -82,6 +82,8 @@ pub struct Server {
     pub(crate) loads: Loads,
     pub(crate) read_slots: ReadSlots,
     pub(crate) sharing: Sharing,
+    /// Held during a `MOVE` in quorum mode.
+    pub(crate) moves: Arc<tokio::sync::Mutex<()>>,
     pub(crate) cut_over: tandem_lock::Mutex<Option<CutOverPause>>,
     pub(crate) relay: Relay,
     /// The reasons for which commands wait.
@@ -129,6 +131,7 @@ impl Server {
             tracker: Arc::default(),
             arrivals: Arrivals::default(),
             sharing: Sharing::default(),
+            moves: Arc::default(),
             cut_over: tandem_lock::Mutex::default(),
             relay: Relay::default(),
             pause: Pause::default(),

@@ -3,10 +3,13 @@
 mod parts;
 mod queue;
 
-pub use parts::{Delivery, Login, Migration, Replies, Transaction, Watched, Watches};
+pub use parts::{
+    Copied, Delivery, Login, Migration, Moving, Replies, Transaction, Watched, Watches,
+};
 pub use queue::Queue;
 
 use super::clients::{Access, Address, Fields, Live};
+use super::pause::Paused;
 use super::server::Server;
 use crate::auth::account::Account;
 use crate::notify::tracking::Tracking;
@@ -55,6 +58,7 @@ pub struct Session {
     pub watched: Watches,
     /// Set only between the two runs of one `MIGRATE`.
     pub migration: Option<Box<Migration>>,
+    pub moving: Option<Box<Moving>>,
     /// `None` if there are none.
     pub subscriptions: Option<Box<Subscriptions>>,
     pub(crate) transfer: Option<Arc<Mutex<Transfer, order::Transfer>>>,
@@ -118,6 +122,7 @@ impl Session {
             transaction: None,
             watched: Watches::new(),
             migration: None,
+            moving: None,
             subscriptions: None,
             route: Route::default(),
             writer: Writer::default(),
@@ -160,12 +165,28 @@ impl Session {
         self.numbering.stored(number)
     }
 
+    /// Whether the current command has run before, and continues.
+    #[inline]
+    pub fn is_continued(&self) -> bool {
+        self.migration.is_some() || self.moving.is_some()
+    }
+
+    /// Returns which of its commands are delayed. A `MOVE` does not wait for the pause that it holds.
+    #[inline]
+    pub fn paused(&self, server: &Server) -> Option<Paused> {
+        let paused = server.paused()?;
+        match &self.moving {
+            Some(moving) if moving.pause.get().is_some() => server.pause.besides(Paused::Data),
+            _ => Some(paused),
+        }
+    }
+
     /// Applies the swaps of databases since the last command. `MIGRATE` ends in the database in which it began.
     #[inline]
     pub fn follow_swaps(&mut self, server: &Server) {
         let numberings = server.instance.store.numberings();
         let version = numberings.version();
-        if self.numbered_at != version && self.migration.is_none() {
+        if self.numbered_at != version && !self.is_continued() {
             self.numbered_at = version;
             self.renumber(numberings.current());
         }
@@ -348,6 +369,7 @@ impl Session {
             transaction: None,
             watched: Watches::new(),
             migration: None,
+            moving: None,
             subscriptions: None,
             awaited: Awaited {
                 shown: self.awaited.shown,

@@ -224,17 +224,6 @@ fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
 fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
     let [mut old, new, _third] = group(&[]);
     set(&old, "kept");
-    old.client()
-        .fails_with(&["MOVE", "kept", "1"], "ERR MOVE is not atomic");
-    let migrate = [
-        "MIGRATE",
-        "127.0.0.1",
-        &old.port_text(),
-        "kept",
-        "1",
-        "1000",
-    ];
-    old.client().fails_with(&migrate, "ERR MIGRATE could send");
     write_alone(&old, "SET lost 1");
     assert!(old.database(StoredDatabase(0)).checkpoint().unwrap());
     old.end();

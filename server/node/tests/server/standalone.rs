@@ -7,6 +7,7 @@ mod founding;
 mod power;
 mod setup;
 mod takeover;
+mod transfers;
 
 use crate::support::{Site, until};
 

@@ -105,8 +105,8 @@ impl Rules {
 
     /// A subcommand that scripts may not call, although they may call its command.
     pub const NOT_IN_SCRIPT: Self = Self(1 << 16);
-    /// Refused in quorum mode, because a failover could tear it.
-    pub const NOT_IN_QUORUM: Self = Self(1 << 17);
+    /// In quorum mode, refused in transactions and scripts, because it has to wait for a majority between two writes.
+    pub const ALONE_IN_QUORUM: Self = Self(1 << 17);
     /// Refused by a shard, at least with some arguments.
     pub const LIMITED_IN_SHARD: Self = Self(1 << 18);
 

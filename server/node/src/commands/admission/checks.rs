@@ -2,8 +2,8 @@
 
 use crate::commands::step::Request;
 use crate::state::server::Server;
-use tandem_proto::Refusal;
-use tandem_proto::command::{Chosen, CommandId, CommandSpec, Flags, Rules};
+use tandem_proto::command::{Chosen, CommandSpec, Flags, Rules};
+use tandem_proto::{Code, Refusal};
 use tandem_store::hash::KEY_BYTES_MAX;
 
 /// Whether the subcommand exists, if there is one, and the number of arguments is right.
@@ -41,26 +41,15 @@ pub(super) fn is_too_stale(server: &Server, spec: &CommandSpec) -> bool {
     server.is_stale() && !spec.flags.contains(Flags::STALE)
 }
 
-/// Checks whether this instance accepts a write command.
+/// Checks whether this instance accepts a write command in a transaction or a script.
 #[inline]
-pub(super) fn check_write(server: &Server, spec: &CommandSpec) -> Result<(), Refusal> {
-    if spec.rules.contains(Rules::NOT_IN_QUORUM) && server.instance.quorum.is_member() {
-        return Err(not_in_quorum(spec));
+pub(super) fn check_atomic_write(server: &Server, spec: &CommandSpec) -> Result<(), Refusal> {
+    if spec.rules.contains(Rules::ALONE_IN_QUORUM) && server.instance.quorum.is_member() {
+        return Err(Refusal::fixed(
+            Code::Err,
+            "in quorum mode, MOVE has to wait for a majority, which a transaction or a script cannot; send it alone, \
+             or use COPY with DB, and DEL afterwards",
+        ));
     }
     server.accepts_writes()
-}
-
-/// Explains how a failover could tear a write. The databases have separate logs, so `MOVE` could lose its key, and
-/// `MIGRATE` would send values that no majority has.
-#[cold]
-fn not_in_quorum(spec: &CommandSpec) -> Refusal {
-    Refusal::err(match spec.id {
-        CommandId::Move => {
-            "MOVE is not atomic in a failover, so quorum mode refuses it; use COPY with DB, then DEL"
-        }
-        CommandId::Migrate => {
-            "MIGRATE could send unconfirmed writes, so quorum mode refuses it; use DUMP, RESTORE and DEL"
-        }
-        _ => "a failover could tear this command, so quorum mode refuses it",
-    })
 }

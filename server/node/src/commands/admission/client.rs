@@ -1,7 +1,7 @@
 //! Admission of the commands that a client sends.
 
 use super::caller::Caller;
-use super::checks::{check_key_sizes, check_write, is_too_stale, is_well_formed};
+use super::checks::{check_atomic_write, check_key_sizes, is_too_stale, is_well_formed};
 use super::denial::Denial;
 use super::{majority, pause, stale_writes, throttling};
 use crate::commands::context::Context;
@@ -87,7 +87,7 @@ impl Caller for Client {
         if waits_for_subscribers(context, spec) {
             return Err(Denial::Postponed);
         }
-        if let Some(paused) = context.server.paused()
+        if let Some(paused) = context.session.paused(context.server)
             && pause::has_to_wait(context, paused, request)
         {
             return Err(Denial::Postponed);
@@ -103,7 +103,11 @@ impl Caller for Client {
 
     #[inline]
     fn check_role(&self, context: &Context<'_>, spec: &CommandSpec) -> Result<(), Denial> {
-        check_write(context.server, spec).map_err(|refusal| deny_write(context, refusal))
+        let checked = match context.session.transaction {
+            Some(_) => check_atomic_write(context.server, spec),
+            None => context.server.accepts_writes(),
+        };
+        checked.map_err(|refusal| deny_write(context, refusal))
     }
 
     #[inline]

@@ -21,7 +21,7 @@ pub(super) fn check(context: &mut Context<'_>, request: Request<'_>) -> Result<(
     let server = context.server;
     let session = &*context.session;
     // The second run of a command was counted with the first.
-    let is_counted = session.migration.is_some() || session.awaited.detached.is_some();
+    let is_counted = session.is_continued() || session.awaited.detached.is_some();
     if !session.user.login.is_valid() || is_counted {
         return Ok(());
     }

@@ -37,7 +37,7 @@ impl Worker {
                 let judge =
                     |doubt| tenure.judge(doubt, session.writer.has_left, self.stalls.now_ms());
                 let needs_majority = session.awaited.majority_since_ms.is_some();
-                if self.server.paused().is_some()
+                if session.paused(&self.server).is_some()
                     || self.server.instance.service() == Service::Delayed
                     || (needs_majority && self.turn.quorum.gate == Gate::Waiting)
                     || session.writer.doubt.map(judge) == Some(WriteVerdict::Wait)

@@ -7,11 +7,13 @@ use crate::feed::outlet::Outlet;
 use crate::notify::tracking::{Mailbox, Tracking};
 use crate::state::detached::Detached;
 use crate::state::rate_limits::Penalty;
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use tandem_instance::base::writes::Writes;
 use tandem_instance::patience::Stake;
+use tandem_link::quorum::Barrier;
 use tandem_link::tenure::Doubt;
 use tandem_proto::command::Named;
 use tandem_proto::{Refusal, Side, StoredDatabase};
@@ -150,6 +152,23 @@ pub struct Migration {
     pub watched: Watches,
     /// Set when the exchange with the target has ended.
     pub delivery: Arc<OnceLock<Delivery>>,
+}
+
+/// A `MOVE` in quorum mode between two of its runs.
+#[derive(Debug)]
+pub struct Moving {
+    /// Set when the other clients are paused, which they stay until it is dropped.
+    pub pause: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
+    pub copied: Option<Copied>,
+}
+
+/// The copy of a key that moves.
+#[derive(Debug)]
+pub struct Copied {
+    /// Set if the original changes.
+    pub changed: Arc<AtomicBool>,
+    /// Opens when a majority has the copy.
+    pub barrier: Option<Barrier>,
 }
 
 /// Outcome of the exchange with the target of `MIGRATE`.

@@ -83,12 +83,12 @@ macro_rules! generic_commands {
             "source destination [DB destination-db] [REPLACE]"
             "Copies the value of a key to another key.",
         Move "move" 3 [WRITE FAST] [at(1, Take)]
-            Data ShowsData [NOT_IN_QUORUM LIMITED_IN_SHARD]
+            Data ShowsData [ALONE_IN_QUORUM LIMITED_IN_SHARD]
             "1.0.0" "O(N) for N elements"
             "key db"
             "Moves a key to another database, where it must not exist.",
         Migrate "migrate" -6 [WRITE NOSCRIPT NO_MULTI] [key_or_list(3, "KEYS", 6, Take)]
-            Alone ShowsData [NOT_IN_QUORUM]
+            Alone ShowsData []
             "2.6.0" "O(N) for N elements"
             "host port key destination-db milliseconds [COPY] [REPLACE] \
              [AUTH password | AUTH2 username password] [KEYS key...]"

@@ -1,0 +1,165 @@
+//! `MOVE` and `MIGRATE` in quorum mode. Without an acknowledgement, the key may be in both places, but never in neither.
+
+use super::pair_by_command;
+use crate::quorum::{cut_links, group, send_alone, shorten_timeout};
+use crate::support::{Site, assert_error, converged, until};
+use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_proto::StoredDatabase;
+
+#[test]
+fn move_has_the_replies_and_the_events_of_redis() {
+    let [primary, replica, _third] = group(&["--notify-keyspace-events", "Eg"]);
+    let mut listener = primary.client();
+    listener.call_line("PSUBSCRIBE __keyevent@*");
+    primary.client().expect(&[
+        ("MSET key 1 taken 1", "OK"),
+        ("MOVE key 1", "1"),
+        ("MOVE key 1", "0"),
+        ("SELECT 1", "OK"),
+        ("SET taken 2", "OK"),
+        ("MOVE taken 0", "0"),
+        ("MOVE key 99", "ERR DB index is out of range"),
+        ("MGET key taken", "[1 2]"),
+        ("DEL taken", "1"),
+    ]);
+    for event in ["0__:move_from key]", "1__:move_to key]", "1__:del taken]"] {
+        let message = listener.next_line();
+        assert!(message.ends_with(event), "{message}");
+    }
+    converged(&primary, &replica);
+}
+
+#[test]
+fn no_client_sees_a_moving_key_twice() {
+    let [primary, _second, _third] = group(&[]);
+    let mut mover = primary.client();
+    mover.ok(&["SET", "key", "1"]);
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let mut reader = primary.client();
+        let is_over = &is_over;
+        scope.spawn(move || {
+            while !is_over.load(Ordering::SeqCst) {
+                reader
+                    .send(b"MULTI\r\nSELECT 0\r\nEXISTS key\r\nSELECT 1\r\nEXISTS key\r\nEXEC\r\n");
+                let seen = (0..6).map(|_| reader.next_line()).last().unwrap();
+                assert!(seen == "[OK 1 OK 0]" || seen == "[OK 0 OK 1]", "{seen}");
+            }
+        });
+        let replies: Vec<String> = (0..100)
+            .map(|round| {
+                mover.line(&format!("SELECT {}", round % 2));
+                mover.line(&format!("MOVE key {}", (round + 1) % 2))
+            })
+            .collect();
+        is_over.store(true, Ordering::SeqCst);
+        assert_eq!(replies, ["1"; 100]);
+    });
+}
+
+#[test]
+fn move_removes_nothing_before_a_majority_has_the_copy() {
+    let [primary, _second, _third] = group(&[]);
+    primary.client().ok(&["SET", "key", "1"]);
+    let source = primary.database(StoredDatabase(0));
+    let before = source.last_record();
+    let mut client = send_alone(&primary, "MOVE key 1");
+    shorten_timeout(&primary);
+    while client
+        .next_reply()
+        .is_some_and(|it| it.to_refusal().is_none())
+    {}
+    assert_eq!(primary.database(StoredDatabase(1)).cells.keys(), 1);
+    assert_eq!(source.last_record(), before);
+    cut_links(&primary, "0");
+    primary.client().wait_for_value("key", "1");
+}
+
+#[test]
+fn move_is_refused_where_it_cannot_wait() {
+    let [primary, _second, _third] = group(&[]);
+    let mut client = primary.client();
+    client.fails_saying(
+        &["EVAL", "return redis.call('MOVE', 'key', 1)", "0"],
+        "COPY",
+    );
+    client.ok(&["MULTI"]);
+    client.fails_saying(&["MOVE", "key", "1"], "COPY");
+}
+
+#[test]
+fn migrate_sends_only_what_a_majority_has() {
+    let [primary, replica, _third] = group(&[]);
+    let target = Site::start(&[]);
+    let migrate = |key: &str| format!("MIGRATE 127.0.0.1 {} {key} 0 60000", target.port);
+    primary.client().expect(&[
+        ("SET key 1", "OK"),
+        (&migrate("key"), "OK"),
+        ("EXISTS key", "0"),
+    ]);
+    converged(&primary, &replica);
+
+    let mut client = send_alone(&primary, &format!("SET lost 1\r\n{}", migrate("lost")));
+    shorten_timeout(&primary);
+    assert_error(&client.reply(), "UNCERTAIN");
+    target.client().expect(&[("KEYS *", "[key]")]);
+}
+
+#[test]
+fn a_mover_that_reads_no_replies_pauses_nobody() {
+    let [primary, _second, _third] = group(&[]);
+    let mut mover = primary.client();
+    mover.send(b"HELLO 3\r\nSUBSCRIBE news\r\n");
+    let mut publisher = primary.client();
+    until("the mover has subscribed", || {
+        publisher.line("PUBLISH news first") == "1"
+    });
+    mover.send(&b"MOVE missing 1\r\n".repeat(2_000));
+    let message = "x".repeat(1 << 20);
+    for _ in 0..12 {
+        publisher.call(&["PUBLISH", "news", &message]);
+        publisher.expect(&[("GET key", "nil")]);
+    }
+}
+
+#[test]
+fn a_move_that_times_out_after_its_copy_is_uncertain() {
+    let [primary, _second, _third] = group(&[]);
+    let mut client = primary.client();
+    client.expect(&[("SET key 1", "OK"), ("MOVE key 1", "1"), ("SELECT 1", "OK")]);
+    client.expect(&[("MOVE key 0", "1"), ("SELECT 0", "OK")]);
+    shorten_timeout(&primary);
+    // `send_alone` would add replies that share the fate of the copy.
+    client.ok(&["DEBUG", "CUT-LINKS", "60000"]);
+    let reply = client.call_line("MOVE key 1");
+    // After a stall, the lease has lapsed before the command.
+    let has_copied = primary.database(StoredDatabase(1)).cells.keys() == 1;
+    assert_error(
+        &reply,
+        if has_copied {
+            "UNCERTAIN"
+        } else {
+            "NOREPLICAS"
+        },
+    );
+}
+
+#[test]
+fn an_acknowledged_move_leaves_no_element_behind_while_another_master_writes() {
+    let [primary, _second, _third] = group(&["--server-id", "1"]);
+    let other = Site::start(&["--server-id", "2"]);
+    pair_by_command(&primary, &other);
+    let (mut mover, mut pusher) = (primary.client(), other.client());
+    for key in 0..200 {
+        mover.line(&format!("RPUSH {key} moved"));
+        pusher.ask_line(&format!("RPUSH {key} pushed"));
+        let reply = mover.line(&format!("MOVE {key} 1"));
+        pusher.reply();
+        let left = mover.line(&format!("LRANGE {key} 0 -1"));
+        let is_moved = reply == "1" && !left.contains("moved");
+        assert!(
+            is_moved || reply.starts_with("UNCERTAIN"),
+            "{reply}, {left}"
+        );
+    }
+}
