@@ -156,6 +156,7 @@ step_slow() {
     optimise
     install_gate_tools
     install_release_tools
+    install_from_debian xfsprogs xfs_io
     (cd e2e/porcupine && go test -count=1 .)
     TANDEM_THOROUGH=1 run_together "${BEFORE_RELEASE[@]}"
 }

@@ -23,7 +23,9 @@
 //! network    a network namespace that drops packets
 //! local      `tandem local` as a runtime
 //! cluster    the test cluster as a runtime
-//! faults     the sequences of faults
+//! machines   three servers without an operator as a runtime, with power cuts
+//! fault      the kinds of faults
+//! faults     the steps of each
 //! rounds     one fault after another, each with a history of its own
 //! routed     clients of a sharded cluster, which follow `MOVED`
 //! phases     finds the masters on both sides of a move, at the moment of each phase
@@ -34,8 +36,10 @@ mod checker;
 mod clients;
 #[cfg(feature = "cluster")]
 mod cluster;
+mod fault;
 mod faults;
 mod local;
+mod machines;
 mod network;
 mod phases;
 mod record;
@@ -48,9 +52,10 @@ mod workload;
 pub use checker::Checker;
 #[cfg(feature = "cluster")]
 pub use cluster::OnCluster;
-pub use faults::Fault;
+pub use fault::{Direction, Fault};
 pub use local::OnProcesses;
+pub use machines::OnMachines;
 pub use resharding::Resharding;
 pub use rounds::Rounds;
 pub use routed::tag_of;
-pub use runtime::{Absence, Direction, Runtime};
+pub use runtime::{Absence, Runtime};

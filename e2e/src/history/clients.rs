@@ -4,6 +4,9 @@
 //! Service on the round's first primary, like clients with a stale route, and never give up a connection. Only they
 //! can hear from a primary that has been replaced.
 //!
+//! Without an operator, the former ask a Sentinel instead of connecting to the Service. The pinned ones check the role
+//! after connecting, as the guidelines for Sentinel clients demand.
+//!
 //! After a failure, a client reads until that succeeds. This keeps the writes with an unknown outcome few, each of
 //! which doubles the checker's search.
 
@@ -20,7 +23,7 @@ use anyhow::{Result, anyhow, ensure};
 use fastrand::Rng;
 
 use super::record::{Call, History, Outcome, reply_text};
-use super::runtime::Group;
+use super::runtime::{Group, Runtime};
 use super::workload::{Object, Request};
 use crate::client::{Client, wait_for};
 
@@ -54,6 +57,7 @@ struct Shared {
     /// Whether the clients of the Service connect to any voter instead.
     bypasses_service: AtomicBool,
     rw_ports: Vec<SocketAddr>,
+    sentinels: Vec<SocketAddr>,
     writers_wait: AtomicBool,
     pinned_writers_wait: AtomicBool,
     /// Number of writers that have a connection.
@@ -78,14 +82,16 @@ impl Clients {
     /// Starts clients on the keys of `round`.
     pub(super) fn start(
         round: u64,
-        service: SocketAddr,
+        runtime: &dyn Runtime,
         group: &Group,
-        limit: Duration,
         random: &mut Rng,
     ) -> Self {
+        let service = runtime.service().address();
+        let limit = runtime.recovery_limit();
         let shared = Arc::new(Shared {
             round,
             rw_ports: group.rw_ports.iter().map(|it| it.address()).collect(),
+            sentinels: runtime.sentinels(),
             ..Shared::default()
         });
         let roles = [Role::Writer; 4]
@@ -192,6 +198,16 @@ impl Role {
     }
 }
 
+/// Asks a Sentinel for the address of the primary.
+pub(super) fn named_primary(sentinel: SocketAddr) -> Result<SocketAddr> {
+    let mut client = Client::connect(sentinel)?;
+    client.stream().set_read_timeout(Some(REPLY_TIMEOUT))?;
+    let reply = client.ask(["SENTINEL", "get-master-addr-by-name", "mymaster"])?;
+    let port = reply.as_elements().and_then(|it| it.get(1)?.as_str());
+    let port = port.ok_or_else(|| anyhow!("the Sentinel names no primary"))?;
+    Ok(SocketAddr::new(sentinel.ip(), port.parse()?))
+}
+
 /// One client.
 struct Worker {
     shared: Arc<Shared>,
@@ -255,7 +271,17 @@ impl Worker {
             let ports = &self.shared.rw_ports;
             address = ports[self.random.usize(..ports.len())];
         }
-        let connection = Client::connect(address)?;
+        let sentinel = self.random.choice(&self.shared.sentinels).copied();
+        if let Some(sentinel) = sentinel.filter(|_| !self.role.is_pinned()) {
+            address = named_primary(sentinel)?;
+        }
+        let mut connection = Client::connect(address)?;
+        if sentinel.is_some() && self.role.is_pinned() {
+            connection.stream().set_read_timeout(Some(REPLY_TIMEOUT))?;
+            let role = connection.ask(["ROLE"])?;
+            let role = role.as_elements().and_then(|it| it.first()?.as_str());
+            ensure!(role == Some("master"), "it is a replica");
+        }
         let timeout = if self.role.is_pinned() {
             REPEAT_INTERVAL
         } else {

@@ -9,7 +9,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::runtime::{Absence, Direction, Peer, REPLICAS, Runtime};
+use super::fault::Direction;
+use super::runtime::{Absence, Peer, REPLICAS, Runtime};
 use crate::cluster::deployed::{HEAL_LIMIT, usual_spec};
 use crate::cluster::single::GROUP;
 use crate::cluster::{Operator, Single, Stage, timeout_factor};

@@ -7,77 +7,11 @@ use anyhow::Result;
 use fastrand::Rng;
 
 use super::clients::Clients;
-use super::runtime::{Absence, Direction, Group, Peer, REPLICAS, Runtime};
+use super::fault::{Direction, Fault};
+use super::runtime::{Absence, Group, Peer, REPLICAS, Runtime};
 use crate::client::wait_for;
 
 const POLL_PAUSE: Duration = Duration::from_millis(20);
-
-/// What happens in one round.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
-    /// The primary is killed.
-    KillPrimary,
-    /// The primary is killed together with one or both replicas.
-    KillMajority,
-    /// The primary is paused until it has been replaced.
-    PausePrimary,
-    /// Both replicas are paused, and then the primary loses its disk.
-    WipeUnreplicatedPrimary,
-    /// One replica lags, and the primary loses its disk. The other replica has priority 0, so the new primary must
-    /// collect acknowledged writes from it.
-    WipePrimaryAndPromoteLaggard,
-    /// One replica lags, the other is paused, and the primary loses its disk: no instance that answers has all writes.
-    WipePrimaryAndHideWrites,
-    /// One replica lags, the other loses its disk, and the primary is killed: only the primary has all writes.
-    WipeReplica,
-    /// The primary reaches only its clients, which keep writing, until it has been replaced.
-    Isolate(Direction),
-    /// The same while its clients only read, so that no uncommitted write holds back their replies.
-    IsolateIdle,
-    /// The primary is cut off from the operator and one replica while its clients only read, and keeps its majority.
-    CutMinority,
-    /// The primary is cut off from both replicas, but not from the operator.
-    CutReplicas,
-    /// The group grows to four replicas and shrinks again, and an instance is killed during each change.
-    Scale,
-    /// The primary hands over its role.
-    Switchover,
-    /// The primary is killed, and an operator stops during the failover.
-    InterruptOperator,
-}
-
-impl Fault {
-    pub(super) const ALL: [Self; 16] = [
-        Self::KillPrimary,
-        Self::KillMajority,
-        Self::PausePrimary,
-        Self::WipeUnreplicatedPrimary,
-        Self::WipePrimaryAndPromoteLaggard,
-        Self::WipePrimaryAndHideWrites,
-        Self::WipeReplica,
-        Self::Isolate(Direction::Both),
-        Self::Isolate(Direction::Outgoing),
-        Self::Isolate(Direction::Incoming),
-        Self::IsolateIdle,
-        Self::CutMinority,
-        Self::CutReplicas,
-        Self::Scale,
-        Self::Switchover,
-        Self::InterruptOperator,
-    ];
-
-    /// Whether the group cannot get over it alone, because a process has to be started or a request carried out.
-    fn needs_operator(self) -> bool {
-        matches!(
-            self,
-            Self::KillMajority
-                | Self::WipeReplica
-                | Self::Scale
-                | Self::Switchover
-                | Self::InterruptOperator
-        )
-    }
-}
 
 /// The parts of a round that a fault acts on.
 pub(super) struct Scene<'a> {
@@ -204,6 +138,9 @@ impl Scene<'_> {
                 self.wait_a_moment();
                 inject!(self.interrupt_operator())?;
             }
+            Fault::PowerCutPrimary | Fault::PowerCutAtRest | Fault::PowerCutAll => {
+                self.cut_power(fault, [primary, one, other])?;
+            }
         }
         if fault.needs_operator() {
             self.wait_a_moment();
@@ -212,6 +149,19 @@ impl Scene<'_> {
         self.wait_for_successor(self.runtime.recovery_limit())?;
         self.clients.resume_writes();
         self.clients.wait_for_progress()
+    }
+
+    /// `names` begins with the primary.
+    fn cut_power(&mut self, fault: Fault, names: [&str; 3]) -> Result<()> {
+        if fault == Fault::PowerCutPrimary {
+            return inject!(self.cut_power(&names[..1], None::<&str>));
+        }
+        if fault == Fault::PowerCutAtRest {
+            self.clients.hold_writes()?;
+            self.runtime.wait_for_rest()?;
+        }
+        let wiped = self.random.choice(names);
+        inject!(self.cut_power(&names, wiped))
     }
 
     /// Cuts a replica off, and lets the primary commit writes without it.

@@ -11,12 +11,12 @@ use anyhow::{Result, ensure};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
+use super::fault::Direction;
 use super::network::{Network, Rule};
-use super::runtime::{Absence, Direction, Peer, REPLICAS, Runtime};
+use super::runtime::{Absence, Peer, REPLICAS, Runtime};
 use crate::client::wait_for;
 use crate::process::{ScratchDirectory, empty_directory};
 use crate::story::local::send;
-use crate::story::ports::LINK_OFFSET;
 use crate::story::{Instance, Local};
 
 /// Makes a test build of the server leave out one rule of the quorum protocol.
@@ -150,31 +150,13 @@ impl Runtime for OnProcesses {
     }
 
     fn cut(&mut self, primary: &str, peers: &[Peer], direction: Direction) -> Result<()> {
-        let (process, client_port) = self.process(primary)?;
-        let link_port = client_port + LINK_OFFSET;
-        let rules = |rule: fn(_, _) -> Rule, own: u16, other: Option<u16>| {
-            let flows = direction.flows(Some(own), other).into_iter();
-            flows.map(move |(from, to)| rule(from, to))
-        };
+        let primary = self.process(primary)?;
         for peer in peers {
-            let Peer::Replica(name) = peer else {
-                self.rules.extend(rules(Rule::Packets, client_port, None));
-                continue;
+            let rules = match peer {
+                Peer::Replica(name) => Rule::between(primary, self.process(name)?, direction)?,
+                Peer::Operator => Rule::of_flows(Rule::Packets, primary.1, None, direction),
             };
-            let (replica, port) = self.process(name)?;
-            for end in Network::ports_connected(replica, link_port)? {
-                self.rules
-                    .extend(rules(Rule::Packets, link_port, Some(end)));
-            }
-            for end in Network::ports_connected(process, port + LINK_OFFSET)? {
-                let calls = rules(Rule::Packets, end, Some(port + LINK_OFFSET));
-                self.rules.extend(calls);
-            }
-            // The other replicas keep their links, but none can make a new one.
-            self.rules.extend(rules(Rule::Handshakes, link_port, None));
-            // A handshake needs both directions. Otherwise the primary would ask, and learn that it was replaced.
-            let dials = [port, port + LINK_OFFSET].map(|to| Rule::Dials { process, to });
-            self.rules.extend(dials);
+            self.rules.extend(rules);
         }
         self.network.set_rules(&self.rules)
     }

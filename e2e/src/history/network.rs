@@ -11,8 +11,10 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
+use super::fault::Direction;
 use crate::client::wait_for;
 use crate::process::{ScratchDirectory, ServerProcess, output_of};
+use crate::story::ports::LINK_OFFSET;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -25,6 +27,50 @@ pub(super) enum Rule {
     Handshakes(Option<u16>, Option<u16>),
     /// The packets of connections that a process opens to a port from now on.
     Dials { process: u32, to: u16 },
+}
+
+impl Rule {
+    /// Returns the rules that cut a primary from a replica. Each is given by its process and its client port.
+    pub(super) fn between(
+        (process, client_port): (u32, u16),
+        (replica, port): (u32, u16),
+        direction: Direction,
+    ) -> Result<Vec<Self>> {
+        let link_port = client_port + LINK_OFFSET;
+        let mut rules = Vec::new();
+        for end in Network::ports_connected(replica, link_port)? {
+            rules.extend(Self::of_flows(
+                Self::Packets,
+                link_port,
+                Some(end),
+                direction,
+            ));
+        }
+        for end in Network::ports_connected(process, port + LINK_OFFSET)? {
+            rules.extend(Self::of_flows(
+                Self::Packets,
+                end,
+                Some(port + LINK_OFFSET),
+                direction,
+            ));
+        }
+        // The other replicas keep their links, but none can make a new one.
+        rules.extend(Self::of_flows(Self::Handshakes, link_port, None, direction));
+        // A handshake needs both directions. Otherwise the primary would ask, and learn that it was replaced.
+        rules.extend([port, port + LINK_OFFSET].map(|to| Self::Dials { process, to }));
+        Ok(rules)
+    }
+
+    /// Returns a rule for each dropped flow between a port of the primary and another one.
+    pub(super) fn of_flows(
+        rule: fn(Option<u16>, Option<u16>) -> Self,
+        own: u16,
+        other: Option<u16>,
+        direction: Direction,
+    ) -> Vec<Self> {
+        let flows = direction.flows(Some(own), other).into_iter();
+        flows.map(|(from, to)| rule(from, to)).collect()
+    }
 }
 
 /// A new network namespace. The thread that has entered it stays there until the drop, and so do the threads and
@@ -62,7 +108,7 @@ impl Network {
     }
 
     /// Returns the local ports of the connections from a process to a port.
-    pub(super) fn ports_connected(process: u32, to: u16) -> Result<Vec<u16>> {
+    fn ports_connected(process: u32, to: u16) -> Result<Vec<u16>> {
         let filter = format!("dport = :{to}");
         let table = output_of(Command::new("ss").args(["-Htnp", &filter]))?;
         let owner = format!("pid={process},");

@@ -10,7 +10,8 @@ use tandem_support::tier;
 
 use super::checker::{Checker, Verdict};
 use super::clients::Clients;
-use super::faults::{Fault, Scene};
+use super::fault::Fault;
+use super::faults::Scene;
 use super::record::Outcome;
 use super::runtime::{Absence, Group, REPLICAS, Runtime};
 use crate::process::ScratchDirectory;
@@ -71,7 +72,7 @@ impl<'a> Rounds<'a> {
     /// Plays all faults in random order, repeatedly if more rounds are asked for. Each history must be linearizable,
     /// and the group must recover with the same data on all instances.
     pub fn expect_linearizable(mut self) -> Result<()> {
-        let mut faults = selected_faults()?;
+        let mut faults = selected_faults(&self.runtime.faults())?;
         let count = tier::number(ROUNDS_VARIABLE)?.unwrap_or(faults.len() as u64);
         ensure!(count > 0, "{ROUNDS_VARIABLE} must be at least 1");
         for at in (0..faults.len()).cycle().take(count as usize) {
@@ -79,7 +80,12 @@ impl<'a> Rounds<'a> {
                 self.random.shuffle(&mut faults);
             }
             let absences = [None, Some(Absence::Frozen), Some(Absence::Killed)];
-            let absence = self.random.choice(absences).flatten();
+            let has_operator = self.runtime.sentinels().is_empty();
+            let absence = self
+                .random
+                .choice(absences)
+                .flatten()
+                .filter(|_| has_operator);
             let round = self.play(faults[at], absence)?;
             let checked = match round.verdict {
                 Verdict::Linearizable => round.group.and_then(|group| {
@@ -115,9 +121,7 @@ impl<'a> Rounds<'a> {
         let group = Group::recovered(self.runtime, REPLICAS)
             .with_context(|| self.keep(fault, &directory))?;
         let mut random = self.random.fork();
-        let (service, limit) = (self.runtime.service(), self.runtime.recovery_limit());
-        let mut clients =
-            Clients::start(self.played, service.address(), &group, limit, &mut random);
+        let mut clients = Clients::start(self.played, self.runtime, &group, &mut random);
         let mut scene = Scene {
             runtime: self.runtime,
             group: &group,
@@ -193,14 +197,13 @@ pub(super) fn choose_seed(say: &dyn Fn(&str)) -> Result<u64> {
     Ok(seed)
 }
 
-fn selected_faults() -> Result<Vec<Fault>> {
+fn selected_faults(all: &[Fault]) -> Result<Vec<Fault>> {
     let start = std::env::var(FAULT_VARIABLE).unwrap_or_default();
-    let mut faults = Fault::ALL.to_vec();
+    let mut faults = all.to_vec();
     faults.retain(|fault| format!("{fault:?}").starts_with(&start));
     ensure!(
         !faults.is_empty(),
-        "{FAULT_VARIABLE} must be the beginning of one of {:?}",
-        Fault::ALL
+        "{FAULT_VARIABLE} must be the beginning of one of {all:?}"
     );
     Ok(faults)
 }

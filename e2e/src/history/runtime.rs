@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use tandem_proto::status::{InstanceStatus, LinkState};
 
+use super::fault::{Direction, Fault};
 use crate::story::Instance;
 use crate::wait::wait_until;
 
@@ -16,28 +17,6 @@ pub(super) const REPLICAS: usize = 2;
 
 /// How long an instance may take to report its status.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(300);
-
-/// The packets that a cut drops, as seen from the primary.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Direction {
-    /// Those that it sends.
-    Outgoing,
-    /// Those that are sent to it.
-    Incoming,
-    /// All.
-    Both,
-}
-
-impl Direction {
-    /// Returns the sender and the receiver of each flow that is dropped.
-    pub(super) fn flows<T: Copy>(self, primary: T, peer: T) -> Vec<(T, T)> {
-        match self {
-            Self::Outgoing => vec![(primary, peer)],
-            Self::Incoming => vec![(peer, primary)],
-            Self::Both => vec![(primary, peer), (peer, primary)],
-        }
-    }
-}
 
 /// The other end of a cut.
 #[derive(Debug, Clone, Copy)]
@@ -57,7 +36,7 @@ pub enum Absence {
     Killed,
 }
 
-/// A running `SingleMaster` that can be broken. Instances are identified by their names.
+/// A running group of three voters that can be broken. Instances are identified by their names.
 pub trait Runtime {
     /// Returns the time in which a failover usually completes. A fault that should cause none lasts this long.
     fn failover_time(&self) -> Duration;
@@ -65,8 +44,28 @@ pub trait Runtime {
     /// Returns the time after which a group that has not recovered fails the test.
     fn recovery_limit(&self) -> Duration;
 
-    /// Returns the Service `-rw`.
+    /// Returns the Service `-rw`, or what takes its place.
     fn service(&self) -> Instance;
+
+    /// Returns the Sentinel ports of a group without an operator. Its clients ask those for the primary.
+    fn sentinels(&self) -> Vec<SocketAddr> {
+        Vec::new()
+    }
+
+    /// Returns the faults that it can play.
+    fn faults(&self) -> Vec<Fault> {
+        Fault::WITH_OPERATOR.to_vec()
+    }
+
+    /// Cuts the power of these machines at once, and starts them again. The one in `wiped` has lost its disk.
+    fn cut_power(&mut self, _names: &[&str], _wiped: Option<&str>) -> Result<()> {
+        bail!("this runtime has no machines")
+    }
+
+    /// Waits until each instance has stored that a power cut would take none of its writes.
+    fn wait_for_rest(&self) -> Result<()> {
+        bail!("this runtime has no machines")
+    }
 
     /// Returns all instances. Fails unless the resource is `Ready`.
     fn ready_members(&self) -> Result<BTreeMap<String, Instance>>;
@@ -111,7 +110,7 @@ pub(super) struct Group {
     pub(super) primary: String,
     pub(super) replicas: Vec<String>,
     pub(super) instances: BTreeMap<String, Instance>,
-    /// The port of the primary to which `-rw` leads.
+    /// The port of the primary to which `-rw` leads, or which Sentinel names.
     pub(super) rw_port: SocketAddr,
     /// The same port of every instance.
     pub(super) rw_ports: Vec<Instance>,
@@ -136,11 +135,15 @@ impl Group {
         let mut rw_ports = Vec::new();
         for (name, instance) in &members {
             let own = status_of(*instance)?;
-            let rw = own.rw.as_ref().context("there is no rw-port")?;
-            rw_ports.push(Instance::on(instance.address().ip(), rw.port));
+            let port = own
+                .rw
+                .as_ref()
+                .map_or(instance.address().port(), |it| it.port);
+            let entrance = Instance::on(instance.address().ip(), port);
+            rw_ports.push(entrance);
             ensure!(votes(&status, &own), "{name} does not vote: {own:?}");
             if own.instance_id == status.instance_id {
-                primary = Some((name.clone(), instance.address().ip()));
+                primary = Some((name.clone(), entrance.address()));
                 continue;
             }
             let follows = match own.links.as_slice() {
@@ -154,13 +157,12 @@ impl Group {
             }
             replicas.push(name.clone());
         }
-        let (primary, host) = primary.context("-rw leads to no member")?;
-        let port = status.rw.as_ref().context("there is no rw-port")?.port;
+        let (primary, rw_port) = primary.context("-rw leads to no member")?;
         Ok(Self {
             primary,
             replicas,
             instances: members,
-            rw_port: SocketAddr::new(host, port),
+            rw_port,
             rw_ports,
             status,
         })

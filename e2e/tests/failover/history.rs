@@ -1,6 +1,7 @@
-//! A `SingleMaster` in quorum mode is linearizable, and it is not without that mode or one of its rules.
+//! A `SingleMaster` in quorum mode is linearizable, and it is not without that mode or one of its rules. So are three
+//! servers without an operator.
 
-use tandem_e2e::history::{Checker, Direction, Fault, OnProcesses, Rounds};
+use tandem_e2e::history::{Checker, Direction, Fault, OnMachines, OnProcesses, Rounds};
 use tandem_e2e::story::Story;
 
 /// Plays all faults, or the one whose history must be rejected.
@@ -24,6 +25,27 @@ fn expect_rejection_without(rule: &str, fault: Fault) {
 #[ignore = "needs Go and a network namespace"]
 fn quorum_mode_is_linearizable() {
     play("Quorum", None, None);
+}
+
+fn play_on_machines(syncs_always: bool) {
+    let story = Story::alone();
+    let checker = Checker::build().unwrap();
+    let mut runtime = OnMachines::start(syncs_always).unwrap();
+    let say = |text: &str| story.says(text);
+    let rounds = Rounds::new(&mut runtime, &checker, &say).unwrap();
+    rounds.expect_linearizable().unwrap();
+}
+
+#[test]
+#[ignore = "needs Go and a network namespace"]
+fn a_standalone_quorum_is_linearizable() {
+    play_on_machines(false);
+}
+
+#[test]
+#[ignore = "needs Go and a network namespace"]
+fn a_standalone_quorum_that_always_syncs_survives_any_power_cut() {
+    play_on_machines(true);
 }
 
 #[test]
