@@ -22,17 +22,21 @@ public final class Count {
     public static void main(String[] arguments) {
         String mode = arguments[0];
         var addresses = List.of(arguments).subList(1, arguments.length);
+        boolean usesDefaults = mode.equals("defaults");
         start(mode, "jedis", () -> {
-            var jedis = WithJedis.connect(mode, addresses);
+            var jedis = usesDefaults ? WithDefaults.jedis(addresses) : WithJedis.connect(mode, addresses);
             return new Client(jedis::get, jedis::incr);
         });
         start(mode, "redisson", () -> {
-            var redisson = WithRedisson.connect(mode, addresses);
+            var redisson = usesDefaults ? WithDefaults.redisson(addresses) : WithRedisson.connect(mode, addresses);
             return new Client(
                 key -> redisson.getBucket(key, StringCodec.INSTANCE).get(),
                 key -> redisson.getAtomicLong(key).incrementAndGet());
         });
-        start(mode, "lettuce", () -> Client.of(WithLettuce.connect(mode, addresses)));
+        start(mode, "lettuce", () -> {
+            var lettuce = usesDefaults ? WithDefaults.lettuce(addresses) : WithLettuce.connect(mode, addresses);
+            return Client.of(lettuce);
+        });
         if (mode.equals("sentinel")) {
             start(mode, "lettuce-replicas", () -> {
                 var connection = WithLettuce.connectWithReplicas(addresses);

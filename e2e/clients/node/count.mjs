@@ -70,5 +70,11 @@ if (mode === "sentinel") {
   console.log("ioredis", (await replica.role())[0]);
   replica.disconnect();
 }
-count("ioredis", connectIoredis(mode, nodes).on("error", console.error));
-count("node-redis", await retry("node-redis", () => connectNodeRedis(mode, nodes)));
+if (mode === "defaults") {
+  count("ioredis", new Redis({ sentinels: nodes, name: "mymaster" }).on("error", console.error));
+  const options = { sentinelRootNodes: nodes, name: "mymaster" };
+  count("node-redis", await retry("node-redis", () => createSentinel(options).on("error", console.error).connect()));
+} else {
+  count("ioredis", connectIoredis(mode, nodes).on("error", console.error));
+  count("node-redis", await retry("node-redis", () => connectNodeRedis(mode, nodes)));
+}

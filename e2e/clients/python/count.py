@@ -46,8 +46,10 @@ def count(mode: str, nodes: list[tuple[str, int]], protocol: int) -> None:
     if mode == "sentinel":
         with redis.Sentinel(nodes, protocol=protocol, decode_responses=True).slave_for("mymaster") as replica:
             report(name, retry(name, replica.role)[0])
-    client = retry(name, lambda: connect(mode, nodes, protocol=protocol))
+    count_with(mode, name, retry(name, lambda: connect(mode, nodes, protocol=protocol)))
 
+
+def count_with(mode: str, name: str, client: Any) -> None:
     def turn(key: str) -> Any:
         client.get(key)
         return client.incr(key)
@@ -59,5 +61,8 @@ def count(mode: str, nodes: list[tuple[str, int]], protocol: int) -> None:
 
 if __name__ == "__main__":
     given = [(host, int(port)) for host, port in (address.split(":") for address in sys.argv[2:])]
-    for version in (2, 3):
-        threading.Thread(target=count, args=(sys.argv[1], given, version)).start()
+    if sys.argv[1] == "defaults":
+        count_with("defaults", "redis-py", redis.Sentinel(given).master_for("mymaster"))
+    else:
+        for version in (2, 3):
+            threading.Thread(target=count, args=(sys.argv[1], given, version)).start()

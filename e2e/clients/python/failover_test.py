@@ -1,8 +1,9 @@
-"""The clients of all libraries count through failovers of `tandem local`, and while a cluster grows and shrinks.
+"""The clients of all libraries count through failovers, and while a cluster grows and shrinks.
 
 Each language has a program that takes a mode (`rw`, `sentinel` or `cluster`) and addresses. For each of its libraries,
 and each letter in `TAGS` in turn, it reads and increments the counter `MODE/LIBRARY:{TAG}`, repeats that after an
 error, and prints `COUNTER NUMBER`. A Sentinel client that can ask for a replica first prints `LIBRARY ROLE`.
+In a fourth mode, `defaults`, each library is given only the addresses of the Sentinels and the name of the master.
 """
 
 import contextlib
@@ -97,7 +98,7 @@ def relay(listener):
 
 
 class Deployment(unittest.TestCase):
-    """Runs `tandem local` and the clients, and records their replies."""
+    """Runs the servers and the clients, and records their replies."""
 
     def setUp(self):
         self.directory = Path(tempfile.mkdtemp(dir=".."))
@@ -129,6 +130,8 @@ class Deployment(unittest.TestCase):
             program, names = PROGRAMS[language]
             if (mode, language) == ("sentinel", "java"):
                 names = [*names, "lettuce-replicas"]
+            if (mode, language) == ("defaults", "python"):
+                names = ["redis-py"]
             self.clients += [f"{mode}/{name}" for name in names]
             command = [*program.split(), mode, *(f"{HOST}:{port}" for port in ports)]
             options = {"cwd": f"../{language}", "env": {**os.environ, "TAGS": TAGS}, "stdout": subprocess.PIPE}
@@ -307,6 +310,65 @@ class SingleMaster(Deployment):
         self.assertFalse(lock.acquire(client, "lock", "second", 600_000))
         lock.release(client, "lock", "first")
         self.assertTrue(lock.acquire(client, "lock", "second", 600_000))
+
+
+class StandaloneQuorum(Deployment):
+    """The three command lines of docs/standalone/quorum.md, and clients with their default settings."""
+
+    def start_server(self, port, log):
+        voters = " ".join(f"{HOST}:{voter}" for voter in INSTANCE_PORTS)
+        ports = ["--port", str(port), "--sentinel-port", str(port + SENTINEL_OFFSET)]
+        command = [os.environ["TANDEM"], "server", *ports, "--dir", f"d{port}", "--sync-voters", voters]
+        return self.start(f"{log}-{port}", command, cwd=self.directory)
+
+    def named_primary(self, port):
+        """Returns the port of the primary according to the Sentinel of this instance, or None."""
+        with connect(port + SENTINEL_OFFSET) as sentinel:
+            address = sentinel.execute_command("SENTINEL", "get-master-addr-by-name", "mymaster")
+        return address and int(address[1])
+
+    def wait_for_successor(self, old):
+        others = [port for port in INSTANCE_PORTS if port != old]
+        self.wait_until("a successor", lambda: all(self.named_primary(port) in others for port in others))
+
+    def wait_for_repair(self):
+        """Returns the port of the primary, once it has both replicas and all clients work."""
+
+        def is_listed(port):
+            with connect(port + SENTINEL_OFFSET) as sentinel:
+                return sum(not replica["is_sdown"] for replica in sentinel.sentinel_slaves("mymaster")) == 2
+
+        def is_whole():
+            voters = [info(port, "replication").get("quorum_voters_in_sync") for port in INSTANCE_PORTS]
+            return 3 in voters and all(is_listed(port) for port in INSTANCE_PORTS)
+
+        self.wait_until("three voters", is_whole)
+        self.wait_for_clients()
+        return self.named_primary(INSTANCE_PORTS[0])
+
+    def test_default_clients_follow_a_kill_a_hang_and_a_switchover(self):
+        servers = {port: self.start_server(port, "server") for port in INSTANCE_PORTS}
+        self.wait_for_repair()
+        # The first voter is the primary, so a library that uses only the first Sentinel loses it.
+        self.start_clients("defaults", [port + SENTINEL_OFFSET for port in INSTANCE_PORTS])
+
+        primary = self.wait_for_repair()
+        servers[primary].kill()
+        self.check_outages("killed")
+        self.start_server(primary, "restarted")
+
+        primary = self.wait_for_repair()
+        # A client without a timeout can follow only when the old primary resumes.
+        with self.frozen([primary]):
+            self.wait_for_successor(primary)
+        self.check_outages("hung and resumed")
+
+        primary = self.wait_for_repair()
+        with connect(primary + SENTINEL_OFFSET) as sentinel:
+            sentinel.execute_command("SENTINEL", "FAILOVER", "mymaster")
+        self.wait_for_successor(primary)
+        self.check_outages("demoted")
+        self.wait_for_repair()
 
 
 def tool(program, *arguments):

@@ -49,6 +49,15 @@ func connectRueidis(mode string, addresses []string) (rueidis.Client, error) {
 	return rueidis.NewClient(options)
 }
 
+func connectGoRedisWithDefaults(_ string, addresses []string) redis.UniversalClient {
+	return redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "mymaster", SentinelAddrs: addresses})
+}
+
+func connectRueidisWithDefaults(_ string, addresses []string) (rueidis.Client, error) {
+	sentinel := rueidis.SentinelOption{MasterSet: "mymaster"}
+	return rueidis.NewClient(rueidis.ClientOption{InitAddress: addresses, Sentinel: sentinel})
+}
+
 // retry repeats work until it succeeds.
 func retry(name string, work func() error) {
 	for err := work(); err != nil; err = work() {
@@ -86,7 +95,11 @@ func countWithGoRedis(mode string, addresses []string) {
 		})
 		replica.Close()
 	}
-	client := connectGoRedis(mode, addresses)
+	connect := connectGoRedis
+	if mode == "defaults" {
+		connect = connectGoRedisWithDefaults
+	}
+	client := connect(mode, addresses)
 	count("go-redis", func(key string) (int64, error) {
 		if err := client.Get(ctx, key).Err(); err != nil && !errors.Is(err, redis.Nil) {
 			return 0, err
@@ -96,9 +109,13 @@ func countWithGoRedis(mode string, addresses []string) {
 }
 
 func countWithRueidis(mode string, addresses []string) {
+	connect := connectRueidis
+	if mode == "defaults" {
+		connect = connectRueidisWithDefaults
+	}
 	var client rueidis.Client
 	retry("rueidis", func() (err error) {
-		client, err = connectRueidis(mode, addresses)
+		client, err = connect(mode, addresses)
 		return err
 	})
 	count("rueidis", func(key string) (int64, error) {
