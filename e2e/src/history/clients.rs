@@ -272,7 +272,9 @@ impl Worker {
             address = ports[self.random.usize(..ports.len())];
         }
         let sentinel = self.random.choice(&self.shared.sentinels).copied();
-        if let Some(sentinel) = sentinel.filter(|_| !self.role.is_pinned()) {
+        if let Some(sentinel) = sentinel
+            && !self.role.is_pinned()
+        {
             address = named_primary(sentinel)?;
         }
         let mut connection = Client::connect(address)?;

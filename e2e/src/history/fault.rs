@@ -22,7 +22,7 @@ impl Direction {
     }
 }
 
-/// What happens in one round.
+/// The fault of one round.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// The primary is killed.

@@ -126,7 +126,10 @@ fn check_not_copied(config: &HubConfig, storage: &Storage) -> anyhow::Result<()>
         .chosen()
         .map(|it| it.registry.nodes)
         .unwrap_or_default();
-    let Some(own) = nodes.get(&storage.node()).filter(|_| nodes.len() > 1) else {
+    if nodes.len() <= 1 {
+        return Ok(());
+    }
+    let Some(own) = nodes.get(&storage.node()) else {
         return Ok(());
     };
     let is_named =

@@ -37,11 +37,12 @@ impl Instance {
 
     /// Returns the timeout of a request to another voter, which follows from the election timeout.
     pub fn call_timeout(&self) -> Duration {
-        let configured = self.config.read().election_timeout;
-        let configured_ms = configured.filter(|_| self.has_listed_voters());
-        let configured_ms = configured_ms.unwrap_or_default().as_millis() as u64;
-        let stored_ms = self.quorum.timing().election_timeout_ms;
-        Duration::from_millis(call_timeout_for(stored_ms.max(configured_ms)))
+        let mut election_ms = self.quorum.timing().election_timeout_ms;
+        if self.has_listed_voters() {
+            let configured = self.config.read().election_timeout.unwrap_or_default();
+            election_ms = election_ms.max(configured.as_millis() as u64);
+        }
+        Duration::from_millis(call_timeout_for(election_ms))
     }
 
     /// Returns how long clients wait for a majority.

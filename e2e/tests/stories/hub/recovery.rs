@@ -161,7 +161,8 @@ fn the_copy_of_a_node_does_not_join_the_hub_of_its_original() -> Result<()> {
     let _story = Story::begin();
     let mut hub = Hub::start(3, None)?;
     hub.nodes[0].stop()?;
-    let (own_port, sdk_port) = (ports::free()?.to_string(), ports::free()?.to_string());
+    let own_port = ports::free()?.to_string();
+    let sdk_port = ports::free()?.to_string();
     let options = [("floyd-local-port", &*own_port), ("sdk-port", &sdk_port)];
     let mut copy = Server::prepare_hub_node(ports::free()?, &options)?;
     output_of(

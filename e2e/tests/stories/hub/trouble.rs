@@ -132,7 +132,8 @@ fn the_clone_of_a_member_stops() -> Result<()> {
     let both = [star.member(2), clone.instance()];
     // It has forgotten the hub, so it takes a mistaken command to connect it.
     ensure!(both[1].status()?.links.is_empty(), "the clone has a link");
-    let (port, id) = (star.hub.port().to_string(), HUB_ID.to_string());
+    let port = star.hub.port().to_string();
+    let id = HUB_ID.to_string();
     both[1].ask::<String>(&["TANDEM", "PEERS", "127.0.0.1", &port, &id])?;
     wait_for("one of the two to stop", TIMEOUT, || {
         let writable = [both[0].status()?.writable, both[1].status()?.writable];

@@ -198,9 +198,11 @@ impl Survey {
         let sighting = internal
             .as_ref()
             .and_then(|it| sightings.get(&it.address)?.as_ref());
-        let expiry_ms = sighting
-            .filter(|_| instance.has_listed_voters())
-            .map(expiry_ms_of);
+        let expiry_ms = if instance.has_listed_voters() {
+            sighting.map(expiry_ms_of)
+        } else {
+            None
+        };
         for audience in &mut self.audiences {
             audience.publish(master(audience.side), expiry_ms, &self.members, &own);
         }

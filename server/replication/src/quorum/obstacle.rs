@@ -4,7 +4,7 @@ use crate::links::Links;
 use tandem_link::election::Report;
 use tandem_link::quorum::Gate;
 
-/// What a promotion gives up if its voters may have lost acknowledged writes.
+/// Describes the loss when a promotion goes ahead with voters that may lack acknowledged writes.
 pub const WAIVED_WRITES: &str = "acknowledged writes that only the other voters had are lost, normally those of the \
                                  last second before the failure";
 

@@ -73,11 +73,10 @@ impl Caller for Client {
         if is_listening_in_resp2(context.session) && !spec.rules.contains(Rules::WHILE_SUBSCRIBED) {
             return Err(not_while_subscribed(spec).into());
         }
-        let (route, routing) = (&context.session.route, &context.server.instance.routing);
-        if routing.is_newcomer() && !route.is_tool {
+        if context.server.instance.routing.is_newcomer() && !context.session.route.is_tool {
             check_newcomer(request)?;
         }
-        if routing.is_former_client(route.opened_ms) && !route.is_tool {
+        if is_former_client(context) {
             check_former_client(request)?;
         }
         if context.server.instance.service() != Service::Open {
@@ -225,6 +224,14 @@ fn check_newcomer(request: Request<'_>) -> Result<(), Denial> {
     Err(Refusal::fixed(Code::MasterDown, text).into())
 }
 
+/// Whether the client may take this replica for the primary. A tool means this very instance.
+#[inline]
+fn is_former_client(context: &Context<'_>) -> bool {
+    let route = &context.session.route;
+    let routing = &context.server.instance.routing;
+    routing.is_former_client(route.opened_ms) && !route.is_tool
+}
+
 /// Disconnects a client that may take this replica for the primary, before it gets old data. Its writes are left to
 /// [`deny_write`].
 #[cold]
@@ -244,7 +251,7 @@ fn check_former_client(request: Request<'_>) -> Result<(), Denial> {
 fn deny_write(context: &Context<'_>, refusal: Refusal) -> Denial {
     let instance = &context.server.instance;
     let route = &context.session.route;
-    let is_former = instance.routing.is_former_client(route.opened_ms) && !route.is_tool;
+    let is_former = is_former_client(context);
     if is_former && instance.routing.is_late_arrival(route.opened_ms) {
         Denial::Disconnected(refusal)
     } else if is_former || (route.is_rw && !instance.routing.serves() && instance.closes_silently())

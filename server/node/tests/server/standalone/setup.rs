@@ -1,4 +1,4 @@
-//! What an application sets up once holds on every later primary.
+//! Scripts and settings survive a change of primary.
 
 use crate::elections::{await_group, prepare, start};
 use crate::quorum::promote;
