@@ -1,5 +1,6 @@
 //! Frames on sockets, and the threads that may use a socket.
 
+pub(crate) mod buffers;
 pub(crate) mod line;
 pub(crate) mod medium;
 pub(crate) mod queue;

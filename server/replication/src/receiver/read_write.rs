@@ -2,6 +2,7 @@
 
 use crate::state::shared::{Settings, Shared};
 use crate::state::upstream::Upstream;
+use crate::transport::buffers::Buffers;
 use crate::transport::queue::{Received, TransportError};
 use crate::transport::wire::{WireError, begin_frame, within, write_bytes};
 use std::sync::Arc;
@@ -72,6 +73,7 @@ async fn read(
     let room_kib = memory::queue_bytes(total) >> 10;
     let room = Arc::new(Semaphore::new(room_kib));
     let mut throttle = Throttle::default();
+    let mut buffers = Buffers::new();
     let note_bytes = || {
         upstream.record_message();
         if upstream.wanted.kind == LinkKind::Replica {
@@ -79,12 +81,10 @@ async fn read(
         }
     };
     loop {
-        let mut payload = Vec::new();
-        let begun = within(
-            settings.timeout,
-            begin_frame(socket, &mut payload, FRAME_BYTES_MAX, 0),
-        )
-        .await??;
+        let mut nothing = Vec::new();
+        let head = begin_frame(socket, &mut nothing, FRAME_BYTES_MAX, 0);
+        let begun = within(settings.timeout, head).await??;
+        let mut payload = buffers.take(begun.length());
         // Nothing else can arrive during a long frame, so its progress stands in for heartbeats and votes.
         let mut told_ms = uptime_ms();
         let tell = || {
@@ -151,7 +151,8 @@ async fn read(
         let Ok(permit) = Arc::clone(&room).acquire_many_owned(kib).await else {
             return Ok(());
         };
-        if queue.send(Received::new(payload, permit)).await.is_err() {
+        let received = Received::new(payload, permit, buffers.returns());
+        if queue.send(received).await.is_err() {
             // The applying thread has ended and returns the reason.
             return Ok(());
         }

@@ -1,5 +1,6 @@
 //! The queues between the socket and the applying thread.
 
+use super::buffers::Returns;
 use super::shortcut::Shortcut;
 use super::wire::WireError;
 use std::collections::VecDeque;
@@ -28,14 +29,22 @@ pub(crate) enum TransportError {
 pub(crate) struct Received {
     pub(crate) payload: Vec<u8>,
     _room: OwnedSemaphorePermit,
+    returns: Returns,
+}
+
+impl Drop for Received {
+    fn drop(&mut self) {
+        self.returns.give(std::mem::take(&mut self.payload));
+    }
 }
 
 impl Received {
     /// Creates a frame that occupies `room` until it is dropped.
-    pub(crate) fn new(payload: Vec<u8>, room: OwnedSemaphorePermit) -> Self {
+    pub(crate) fn new(payload: Vec<u8>, room: OwnedSemaphorePermit, returns: Returns) -> Self {
         Self {
             payload,
             _room: room,
+            returns,
         }
     }
 }

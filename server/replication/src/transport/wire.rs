@@ -81,6 +81,11 @@ pub(crate) async fn begin_frame(
 }
 
 impl Begun {
+    /// Returns the announced size of the frame.
+    pub(crate) fn length(&self) -> usize {
+        self.length
+    }
+
     /// Reads the rest of the frame and verifies the checksum. Calls `on_bytes` whenever some have arrived.
     pub(crate) async fn finish(
         self,
