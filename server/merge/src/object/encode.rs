@@ -71,6 +71,19 @@ impl Object {
         }
     }
 
+    /// Appends an encoded state with other origin indexes. Fails like [`decode`](Self::decode).
+    pub fn translate(
+        state: &[u8],
+        map: &dyn Fn(OriginIndex) -> Option<OriginIndex>,
+        out: &mut Vec<u8>,
+    ) -> Result<(), DecodeError> {
+        match state.strip_prefix(&[PACKED]) {
+            Some(rest) => encode_scalar(&decode_scalar(&[], &mut Reader::new(rest), map)?, out),
+            None => Self::decode(&[], state, map)?.encode(out),
+        }
+        Ok(())
+    }
+
     /// Whether an encoded state may have contributions. Reads only its first two bytes.
     pub fn may_be_counted(state: &[u8]) -> bool {
         !matches!(state, [PACKED, flags, ..] if flags & ENTRY == 0)

@@ -16,6 +16,11 @@ pub struct PartEnd {
 }
 
 impl PartEnd {
+    /// Returns the type of the element.
+    pub fn kind(&self) -> Kind {
+        self.kind
+    }
+
     /// Appends an encoded end. `None` is the end of the object.
     pub fn encode(end: Option<&Self>, out: &mut Vec<u8>) {
         match end {
@@ -111,6 +116,26 @@ impl Object {
         for table in &part.tables {
             general.table_mut(table.kind).absorb(table, origins);
         }
+        *self = Self::settle(general);
+    }
+
+    /// Replaces `old`, which is a [part](Self::part) of this object, with `new`. Only the elements that differ are
+    /// written. `is_first` says whether the part has the types and deadlines.
+    pub fn replace_part(&mut self, old: &Self, new: &Self, is_first: bool, origins: &Origins) {
+        let mut general = self.take_general();
+        let (old, new) = (old.general(), new.general());
+        if is_first {
+            general.types.clone_from(&new.types);
+            general.ttl.clone_from(&new.ttl);
+        }
+        for kind in Kind::ALL {
+            let (old, new) = (old.table(kind), new.table(kind));
+            if old.is_some() || new.is_some() {
+                general.table_mut(kind).replace_part(old, new, origins);
+            }
+        }
+        general.tally.clear();
+        general.tidy();
         *self = Self::settle(general);
     }
 }

@@ -54,7 +54,7 @@ pub(crate) struct Table {
 }
 
 /// Numbers of the elements whose removal needs extra work.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq)]
 struct CounterCounts {
     /// Elements with contributions.
     counted: u32,
@@ -72,6 +72,7 @@ impl CounterCounts {
 }
 
 /// A cell, encoded for storage in a leaf.
+#[derive(PartialEq)]
 struct Stored {
     counters: CounterCounts,
     /// The visible value.

@@ -1,6 +1,7 @@
 //! Reading a collection from a given element on, and reassembling it from parts.
 
 use super::{CounterCounts, Stored, Table};
+use crate::cell::Cell;
 use crate::collection::leaf::{Content, LeafRow};
 use crate::collection::rows::Rows;
 use crate::origin::Origins;
@@ -36,16 +37,42 @@ impl Table {
 
     /// Adds the elements of another table. The tables must have no element in common.
     pub(crate) fn absorb(&mut self, other: &Self, origins: &Origins) {
-        self.newest = self.newest.max(other.newest);
-        self.contributors.join(other.contributors);
-        for row in other.rows() {
+        self.replace_part(None, Some(other), origins);
+    }
+
+    /// Replaces the elements in `old`, which are copies of some in this table, with those in `new`.
+    pub(crate) fn replace_part(
+        &mut self,
+        old: Option<&Self>,
+        new: Option<&Self>,
+        origins: &Origins,
+    ) {
+        for row in old.iter().flat_map(|table| table.rows()) {
+            if new.is_none_or(|table| table.find(row.name, origins).is_none()) {
+                let nothing = Stored::new(&Cell::default(), None);
+                let target = self.target(row.name, origins);
+                self.store(&target, CounterCounts::of(&row.cell()), &nothing);
+            }
+        }
+        let Some(new) = new else {
+            return;
+        };
+        self.newest = self.newest.max(new.newest);
+        self.contributors.join(new.contributors);
+        for row in new.rows() {
             let cell = row.cell();
+            let stored = Stored::new(&cell, shown_value(&row));
+            let former = old.and_then(|table| table.find(row.name, origins));
+            let former = former.map(|row| Stored::new(&row.cell(), shown_value(&row)));
+            if former.as_ref() == Some(&stored) {
+                continue;
+            }
             if let Some(latest) = &mut self.latest {
                 latest.note_cell(&cell);
             }
-            let stored = Stored::new(&cell, shown_value(&row));
+            let before = former.map_or_else(CounterCounts::default, |it| it.counters);
             let target = self.target(row.name, origins);
-            self.store(&target, CounterCounts::default(), &stored);
+            self.store(&target, before, &stored);
         }
     }
 }
