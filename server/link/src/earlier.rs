@@ -5,7 +5,7 @@
 //! latest version in that format. The source uses a feature if the hello has at least the version that introduced it.
 //!
 //! Only format 2 has revisions. Each sets one more bit among the flags of the hello, and no bit is left. So each later
-//! version is a format. Released sources answer its greeting with format 2. A tunnel has no greeting, and its source
+//! version is a format. Earlier sources answer its greeting with their own. A tunnel has no greeting, and its source
 //! ignores the format, so a hello of a later format must keep the layout and all bits of format 2.
 
 /// The bits that the revisions of format 2 have added to the flags of a hello, in that order.
@@ -37,10 +37,12 @@ impl Version {
     pub const RESUMPTION: Self = Self::new(2, 4);
     /// The receiver answers the questions of an audit.
     pub const AUDITS: Self = Self::new(2, 5);
-    /// The receiver can read JSON in the packed form.
+    /// The receiver can read JSON in the packed form. Release 9b2ca238.
     pub const PACKED_JSON: Self = Self::new(3, 0);
+    /// The receiver can repeat a merge from the steps in the log.
+    pub const MERGE_STEPS: Self = Self::new(4, 0);
     /// The version of this release.
-    pub const CURRENT: Self = Self::PACKED_JSON;
+    pub const CURRENT: Self = Self::MERGE_STEPS;
 
     const fn new(format: u32, revision: u8) -> Self {
         Self { format, revision }

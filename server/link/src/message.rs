@@ -64,6 +64,10 @@ pub const FRESHNESS_WANTED: u64 = 5;
 /// ignore it.
 pub const STANDING: u64 = 6;
 
+/// Marks a `Pong` of a replica, whose `clock_ms` says how far it has prepared the merge of one database. Earlier
+/// releases ignore it.
+pub const PREPARING: u64 = 7;
+
 /// The format that this release offers in a greeting. See [`Version`].
 pub const FORMAT: u32 = Version::CURRENT.format();
 

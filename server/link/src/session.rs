@@ -8,6 +8,7 @@ pub mod hearing;
 pub mod host;
 pub mod paused;
 pub mod receiver;
+mod replicas;
 pub mod reservation_table;
 pub mod source;
 pub mod state;

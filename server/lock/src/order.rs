@@ -56,6 +56,12 @@ order! {
     Origin,
     /// Held while a database is opened, or all of them are changed.
     Opening,
+    /// Held while a replica prepares its primary's merge.
+    MergeBranch,
+    /// The steps of that merge that have arrived.
+    MergePieces,
+    /// The data that a merge has received.
+    MergeInbox,
     /// Held by a checkpoint, and by any other writer of a manifest.
     Checkpoint,
     /// Held while all stripes of a database get its origins, or its last sent record.

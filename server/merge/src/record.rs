@@ -2,16 +2,17 @@
 //! (merge-model.md, rules 2 and 3).
 //!
 //! ```text
-//! flags u8 | origin varint | sequence varint | stamp u64 LE | [gains] | [closes] | effects ...
+//! flags u8 | origin varint | sequence varint | stamp u64 LE | [gains] | [closes] | [step of a merge] | effects ...
 //! ```
 //!
 //! Origin indexes refer to the table of the log segment or link. Effects contain full origins, so a receiver copies
 //! them to its own log without decoding them.
 
-use crate::codec::{DecodeError, Reader, put_varint};
+use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::origin::{ORIGINS_MAX, Origin, OriginIndex};
 use crate::stamp::Stamp;
 use crate::vv::{Row, decode_row, encode_row};
+use std::borrow::Cow;
 
 /// Maximum size of a record's effects in bytes; a larger write is refused. A link frame has room for this and the
 /// header.
@@ -36,6 +37,7 @@ const SETTLED: u8 = 1;
 const CLOSES: u8 = 2;
 const GAINS: u8 = 4;
 const WHOLE: u8 = 8;
+const MERGE_STEP: u8 = 16;
 
 /// The decoded header that precedes the effects.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -54,6 +56,9 @@ pub struct RecordHeader {
     pub settled: bool,
     /// Earlier origins of the writer's group that this record closes.
     pub closes: Vec<Origin>,
+    /// A step of a merge, which the writer passes to its replicas. Such a record has no effects, and is a heartbeat to
+    /// all other readers.
+    pub merge_step: Vec<u8>,
 }
 
 impl RecordHeader {
@@ -67,6 +72,7 @@ impl RecordHeader {
             whole: false,
             settled: false,
             closes: Vec::new(),
+            merge_step: Vec::new(),
         }
     }
 
@@ -85,6 +91,9 @@ impl RecordHeader {
         if self.whole {
             flags |= WHOLE;
         }
+        if !self.merge_step.is_empty() {
+            flags |= MERGE_STEP;
+        }
         encode_start(flags, self.origin, self.sequence, self.stamp, out);
         if flags & GAINS != 0 {
             put_varint(out, self.gains.len() as u64);
@@ -99,13 +108,16 @@ impl RecordHeader {
                 origin.encode(out);
             }
         }
+        if flags & MERGE_STEP != 0 {
+            put_prefixed(out, &self.merge_step);
+        }
     }
 
     /// Decodes a header, and returns it with the encoded effects that follow.
     pub fn decode(record: &[u8]) -> Result<(Self, &[u8]), DecodeError> {
         let mut reader = Reader::new(record);
         let flags = reader.byte("record flags")?;
-        if flags & !(SETTLED | CLOSES | GAINS | WHOLE) != 0 {
+        if flags & !(SETTLED | CLOSES | GAINS | WHOLE | MERGE_STEP) != 0 {
             return Err(reader.error("record flags"));
         }
         let origin = origin_index(&mut reader)?;
@@ -127,6 +139,9 @@ impl RecordHeader {
             for _ in 0..reader.varint("close count")? {
                 header.closes.push(Origin::decode(&mut reader)?);
             }
+        }
+        if flags & MERGE_STEP != 0 {
+            header.merge_step = reader.prefixed("step of a merge")?.to_vec();
         }
         Ok((header, reader.rest()))
     }
@@ -159,6 +174,26 @@ pub fn peek(record: &[u8]) -> Result<(OriginIndex, u64), DecodeError> {
 #[inline]
 pub fn has_closes(record: &[u8]) -> bool {
     record.first().is_some_and(|flags| flags & CLOSES != 0)
+}
+
+/// Whether an encoded record has a [step of a merge](RecordHeader::merge_step).
+#[inline]
+pub fn has_merge_step(record: &[u8]) -> bool {
+    record.first().is_some_and(|flags| flags & MERGE_STEP != 0)
+}
+
+/// Returns a record without its step of a merge, in the form that every release can read.
+#[inline]
+pub fn without_merge_step(record: &[u8]) -> Result<Cow<'_, [u8]>, DecodeError> {
+    if !has_merge_step(record) {
+        return Ok(Cow::Borrowed(record));
+    }
+    let (mut header, effects) = RecordHeader::decode(record)?;
+    header.merge_step.clear();
+    let mut stripped = Vec::new();
+    header.encode(&mut stripped);
+    stripped.extend_from_slice(effects);
+    Ok(Cow::Owned(stripped))
 }
 
 fn origin_index(reader: &mut Reader<'_>) -> Result<OriginIndex, DecodeError> {

@@ -111,6 +111,7 @@ impl Data {
     fn header(&mut self, record: &Record) -> RecordHeader {
         let mut intern = |origin: Origin| self.history.origins.intern(origin);
         RecordHeader {
+            merge_step: Vec::new(),
             origin: intern(record.origin),
             sequence: record.sequence,
             stamp: record.stamp,

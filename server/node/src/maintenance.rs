@@ -5,6 +5,7 @@ pub(crate) mod compaction;
 mod indexer;
 pub mod log_space;
 mod manual_compaction;
+pub(crate) mod merges;
 mod pacing;
 pub(crate) mod returning;
 pub(crate) mod save_conflicts;

@@ -1,5 +1,6 @@
 //! The state of each link, and the state that all links share.
 
+pub(crate) mod attempts;
 pub(crate) mod audit_progress;
 pub(crate) mod call_state;
 pub(crate) mod client_state;

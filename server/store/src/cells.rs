@@ -404,7 +404,7 @@ impl Cells {
         applied
     }
 
-    fn note_contributions_of(&self, object: &Object) {
+    pub(crate) fn note_contributions_of(&self, object: &Object) {
         if object.has_contributions() {
             self.contributors.store(OriginSet::ALL.0, Ordering::Release);
             self.remembers.store(true, Ordering::Release);

@@ -22,6 +22,7 @@ mod key;
 mod keyspace;
 mod left_out;
 mod locked;
+mod merging;
 mod open;
 mod partition;
 mod purge;
@@ -69,6 +70,7 @@ use crate::earlier::{EarlierReceivers, Packing};
 use crate::error::StoreError;
 use crate::log::LogError;
 use crate::log::{Frame, Log, Position, Tail};
+use crate::logged_merges::LoggedMerges;
 use crate::lsn::{AtomicLsn, Lsn};
 use crate::mark::{self, Mark};
 use crate::numbering::Numberings;
@@ -150,6 +152,7 @@ pub struct Commit {
     numbered_at: u64,
     pub(crate) earlier_receivers: EarlierReceivers,
     pub(crate) packing: Packing,
+    pub(crate) logged_merges: LoggedMerges,
 }
 
 impl Tail for Commit {
@@ -214,6 +217,14 @@ impl Receipt {
     }
 }
 
+/// The rare parts of the header of a local record.
+#[derive(Debug, Clone, Copy, Default)]
+struct Extras<'a> {
+    settled: bool,
+    closes: &'a [Origin],
+    merge_step: &'a [u8],
+}
+
 /// One database of an instance.
 pub struct Database {
     /// The stored number. `SELECT` uses it unless the [numbering](crate::numbering) says otherwise.
@@ -264,6 +275,10 @@ pub struct Database {
     pub(crate) failed_scan: Mutex<Option<ScanStep>>,
     /// Heap bytes of the objects of the full resync that is being received.
     pub(crate) side_bytes: AtomicUsize,
+    /// The bytes of log per second with which that full resync can catch up, while writers have to be slowed.
+    pub(crate) catch_up_rate: AtomicCell<Option<std::num::NonZeroU64>>,
+    /// No checkpoint begins before this time, because the switch of a merge is expected.
+    pub(crate) switch_due: Mutex<Option<std::time::Instant>, order::Innermost>,
     remnant: Mutex<Option<Remnant>, order::Innermost>,
     /// When a full resync last ran out of room.
     pub(crate) outgrown_at: Mutex<Option<std::time::Instant>, order::Innermost>,
@@ -451,7 +466,12 @@ impl Database {
         settled: bool,
         closes: &[Origin],
     ) -> Result<Receipt, StoreError> {
-        self.append_own(self.own(), &EffectWriter::default(), now, settled, closes)
+        let extras = Extras {
+            settled,
+            closes,
+            merge_step: &[],
+        };
+        self.append_own(self.own(), &EffectWriter::default(), now, extras)
     }
 
     /// Appends a record without effects that carries a mark.
@@ -462,7 +482,7 @@ impl Database {
     /// Appends one record for several marks, so that every copy has all of them or none.
     pub(crate) fn append_marks(&self, now: Stamp, marks: &[Mark]) -> Result<Receipt, StoreError> {
         let closes: Vec<_> = marks.iter().copied().map(Mark::encode).collect();
-        self.append_own(self.own(), &EffectWriter::default(), now, false, &closes)
+        self.append_heartbeat(now, false, &closes)
     }
 
     /// Fails unless a record of this size fits on the volume.
@@ -481,9 +501,13 @@ impl Database {
         drafted_by: Option<OriginIndex>,
         effects: &EffectWriter,
         now: Stamp,
-        settled: bool,
-        mut closes: &[Origin],
+        extras: Extras<'_>,
     ) -> Result<Receipt, StoreError> {
+        let Extras {
+            settled,
+            mut closes,
+            merge_step,
+        } = extras;
         let creates_module_type = effects.creates_module_type();
         let writes_json = effects.writes_json();
         let effects = effects.bytes();
@@ -524,7 +548,7 @@ impl Database {
         let closes = numbered.as_deref().unwrap_or(closes);
         let (gains, whole) = commit.history.own_gains(own);
         commit.header.clear();
-        if gains.is_empty() && !whole && !settled && closes.is_empty() {
+        if gains.is_empty() && !whole && !settled && closes.is_empty() && merge_step.is_empty() {
             encode_plain(own, sequence, stamp, &mut commit.header);
         } else {
             let mut header = RecordHeader::plain(own, sequence, stamp);
@@ -532,6 +556,7 @@ impl Database {
             header.whole = whole;
             header.settled = settled;
             header.closes = closes.to_vec();
+            header.merge_step = merge_step.to_vec();
             header.encode(&mut commit.header);
         }
         let history = &commit.history;

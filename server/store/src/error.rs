@@ -129,13 +129,26 @@ pub enum ResyncError {
     /// A record refers to a collection whose scanned state may be newer (merge-model.md, rule 19).
     #[error("a large collection was renamed or copied during the full resync, which starts again")]
     CopiedDuringScan,
+    /// The differences of a merge were found for a state that has changed in another way than by new writes.
+    #[error(
+        "another link has brought a part of the source's writes during the merge, which starts again"
+    )]
+    Overtaken,
+    /// A merge has begun before its instance could write the steps for the replicas.
+    #[error("the merge starts again, so that the replicas of this new primary can repeat it")]
+    Promoted,
+    /// A replica has reached the switch of its primary's merge, and cannot repeat that merge.
+    #[error(
+        "cannot repeat the primary's merge, because {0}; the link continues with a full resync"
+    )]
+    NotRepeated(String),
     /// The receiver could not replay its local log.
     #[error("failed to read the local log: {0}")]
     ReadLog(ReadError),
     /// The source could not start the thread that scans.
     #[error("failed to start the scan: {0}")]
     StartScan(std::io::Error),
-    /// The thread that merges chunks panicked.
+    /// The thread that stores chunks panicked.
     #[error("the resync thread failed")]
     ThreadFailed,
     /// The scan stopped before it had covered all hashes.

@@ -23,6 +23,7 @@ pub mod hold;
 mod interests;
 mod listener;
 pub mod log;
+mod logged_merges;
 mod lsn;
 pub mod manifest;
 pub mod mark;

@@ -1,29 +1,26 @@
-//! Online full resync: the source scans its objects, and the receiver builds a side tree from them and switches to it.
+//! Online full resync: the source scans its objects, and the receiver builds a side state from them and switches to it.
 //!
 //! ```text
-//! source    begin: history H0, LSN L0 ─▶ chunks in order of the hash, then parts of large objects, each as of one
-//!           moment; beside and after them, the log from L0
-//! receiver  floor = join(local history O0, H0)
-//!           chunk ∪ local objects of the same range ─▶ one sorted run of a new tree          (old data serve)
-//!           source's log from L0 (`spool`), local log from O0 ─▶ side cells over that tree
-//!           side dirty ─▶ tree, manifest names it ─▶ pause, last local records, swap
+//! source    history H0, LSN L0 ─▶ chunks in order of the hash, then parts of large objects, each as of one moment;
+//!           beside and after them, the log from L0
+//! replace   chunks ─▶ one sorted run of a new tree ─▶ source's log                             (`rebuild`)
+//! refill    the same ─▶ local log from the first record that H0 lacks                          (`rebuild`)
+//! merge     differences ─▶ a fork of the local state ─▶ source's log, local log since the fork  (`merge`)
 //! ```
 //!
-//! A chunk may be newer than the floor (a fuzzy cut). That is harmless, because every record after the floor is applied
-//! again in causal order, and effects are absolute (rule 2). The same holds for each element of a large object, so its
-//! parts need not be one snapshot. A crash at any point leaves the manifest's tree, old or new, with the log that
-//! belongs to it.
+//! A chunk may be newer than H0 (a fuzzy cut). That is harmless, because every record after H0 is applied again in causal
+//! order, and effects are absolute (rule 2). The same holds for each element of a large object, so its parts need not be
+//! one snapshot. The old state serves clients until the switch. A crash at any point leaves the manifest's tree, old or
+//! new, with the log that belongs to it.
 //!
 //! Two things save work without changing that result. A chunk travels without the objects that the receiver has
-//! (`outline`), and the new tree begins with existing tables, to which only differences are added (`room`). Both also use
+//! (`outline`), and a new tree begins with existing tables, to which only differences are added (`room`). Both also use
 //! the tree of an interrupted attempt, if that cannot simply continue (`bookmark`).
-//!
-//! A damaged master cannot read its objects, so it is *refilled*: the floor is H0 alone, and the local log is replayed
-//! from the first record that H0 lacks. The result is the state that the source will have once it has received that log.
 
 pub mod audit;
 mod bookmark;
 mod changes;
+mod claim;
 mod compare;
 mod digests;
 mod discard;
@@ -31,11 +28,17 @@ mod full_resync;
 mod image;
 mod ingest;
 mod large;
+mod local_log;
+mod local_range;
+mod merge;
 mod old_collection;
 mod outline;
+mod pace;
 mod packed;
 mod part;
+mod rebuild;
 mod room;
+mod scanned;
 mod side;
 mod source;
 mod spool;
@@ -49,6 +52,7 @@ pub use changes::{Change, ChangeReader};
 pub use compare::OUTLINES_MAX;
 pub use digests::digest_keys;
 pub use full_resync::FullResync;
+pub use merge::{Preparation, RepeatedMerges};
 pub use outline::Offer;
 pub use packed::{KeyState, PackedObjects, pack_object};
 pub use source::{Chunk, Source};

@@ -1,10 +1,11 @@
 //! The lag that a site reports, the limit on it, and the wait of a client for another site.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use tandem_e2e::client::{Client, wait_for};
 use tandem_e2e::story::{Instance, Story};
+use tandem_proto::status::LinkState;
 use tandem_proto::value::Value;
 
 use crate::duplication::site::{Site, ask};
@@ -102,5 +103,37 @@ fn writers_wait_for_a_slow_site_and_stop_without_it_only_if_told_to() -> Result<
     ask::<()>(writer, "CONFIG SET on-absent-site continue")?;
     wait_for("a write", TIMEOUT, || {
         ask::<()>(writer, "SET k v").map(Some)
+    })
+}
+
+#[test]
+fn a_slow_line_says_why_it_keeps_resyncing_and_the_limit_on_lag_ends_that() -> Result<()> {
+    let _story = Story::begin();
+    let pair = Pair::start(&[
+        ("binlog-file-size", "1mb"),
+        ("binlog-size-max", "4mb"),
+        ("on-lost-place", "merge"),
+    ])?;
+    let [writer, receiver] = pair.instances();
+    pair.proxies[0].throttle(1_000_000);
+    let mut client = Client::connect(writer.address())?;
+    let value = noise(100_000);
+    let mut write = || (0..3).try_for_each(|_| client.ask(["SET", "k", &value]).map(drop));
+    wait_for("the cause", 4 * TIMEOUT, || {
+        write()?;
+        let reason = &receiver.status()?.links[0].reason;
+        Ok(reason.contains("set `max-site-lag`").then_some(()))
+    })?;
+
+    ask::<()>(writer, "CONFIG SET max-site-lag 2")?;
+    // Without the limit, the log lasts for a second or two.
+    let mut since = (u64::MAX, Instant::now());
+    wait_for("a link that keeps up", 4 * TIMEOUT, || {
+        write()?;
+        let link = &receiver.status()?.links[0];
+        if link.state != LinkState::Streaming || link.full_resyncs != since.0 {
+            since = (link.full_resyncs, Instant::now());
+        }
+        Ok((since.1.elapsed() > Duration::from_secs(10)).then_some(()))
     })
 }

@@ -25,6 +25,8 @@ pub enum Task {
     FullResync,
     /// Writes the periodic heartbeats that are due.
     Heartbeat,
+    /// Prepares a part of a merge that the primary has logged. The switch itself is not held.
+    Merge,
     /// Removes the segments that no log needs.
     Purge,
     /// Verifies a piece of a file.
@@ -35,7 +37,7 @@ pub enum Task {
 
 impl Task {
     /// All tasks, in the order of their declaration.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Audit,
         Self::Checkpoint,
         Self::Compaction,
@@ -44,6 +46,7 @@ impl Task {
         Self::Expiry,
         Self::FullResync,
         Self::Heartbeat,
+        Self::Merge,
         Self::Purge,
         Self::Scrub,
         Self::Unload,
@@ -59,6 +62,7 @@ impl Task {
             Self::Expiry => "expiry",
             Self::FullResync => "full-resync",
             Self::Heartbeat => "heartbeat",
+            Self::Merge => "merge",
             Self::Purge => "purge",
             Self::Scrub => "scrub",
             Self::Unload => "unload",

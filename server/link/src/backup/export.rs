@@ -4,7 +4,7 @@
 use super::digest::Mark;
 use super::earlier::put_barrier;
 use super::error::BackupError;
-use super::frames::without_numbering;
+use super::frames::as_backed_up;
 use crate::message::{FullMode, Message, RecordsFrame};
 use crate::session::origins::announce_origins;
 use crate::session::source::BatchSizes;
@@ -113,7 +113,7 @@ impl Export {
                     "a large collection was renamed or copied",
                 ));
             }
-            frame.push(out, &without_numbering(header, effects, entry.payload));
+            frame.push(out, &as_backed_up(header, effects, entry.payload));
         }
         Ok(frame.finish(out, self.reader.lsn()) > 0)
     }

@@ -58,13 +58,14 @@ impl Scanned {
     }
 }
 
-/// Returns a record without the marks that `SWAPDB` may have added to its header.
-pub(super) fn without_numbering<'r>(
+/// Returns a record without the marks that `SWAPDB` may have added to its header, and without a step of a merge.
+pub(super) fn as_backed_up<'r>(
     mut header: RecordHeader,
     effects: &[u8],
     record: &'r [u8],
 ) -> Cow<'r, [u8]> {
-    if !strip_swap(&mut header) {
+    let has_step = !std::mem::take(&mut header.merge_step).is_empty();
+    if !strip_swap(&mut header) && !has_step {
         return record.into();
     }
     let mut record = Vec::new();

@@ -163,7 +163,7 @@ impl Restore {
         self.announce(&origins)?;
         self.full = Some(FullResync::begin(
             &self.database,
-            Mode::Merge,
+            Mode::cheapest_merge(&self.database, history, bytes),
             history,
             &self.map,
             bytes,

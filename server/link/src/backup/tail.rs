@@ -5,7 +5,7 @@
 //! continues the position, and says for which of them that is all.
 
 use super::error::BackupError;
-use super::frames::{archived_as, without_numbering};
+use super::frames::{archived_as, as_backed_up};
 use super::position::{Head, Position};
 use super::users::SavedUsers;
 use crate::message::RecordsFrame;
@@ -269,7 +269,7 @@ impl Tail {
                 self.referring.insert(database.number);
             }
             held.raise(origin, sequence);
-            frame.push(out, &without_numbering(header, effects, entry.payload));
+            frame.push(out, &as_backed_up(header, effects, entry.payload));
         }
         reader.rest();
         if frame.finish(out, reader.lsn()) == 0 {

@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     const GREETING: Greeting = Greeting {
-        format: FORMAT,
+        format: 3,
         nonce: [7; 32],
     };
 

@@ -413,6 +413,7 @@ fn versions_ascend_and_keep_the_bytes_that_releases_read() {
         (2, 0b0101_1100, Version::RESUMPTION),
         (2, 0b1101_1100, Version::AUDITS),
         (3, 0b1101_1100, Version::PACKED_JSON),
+        (4, 0b1101_1100, Version::MERGE_STEPS),
     ];
     assert!(versions.is_sorted_by(|one, next| one.2 < next.2));
     for (format, flags, version) in versions {
@@ -425,7 +426,7 @@ fn versions_ascend_and_keep_the_bytes_that_releases_read() {
         };
         assert_eq!(announced(plain), (format, flags, version));
     }
-    assert_eq!(announced(hello()), (3, u8::MAX, Version::CURRENT));
+    assert_eq!(announced(hello()), (4, u8::MAX, Version::CURRENT));
 }
 
 #[test]

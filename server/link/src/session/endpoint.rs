@@ -5,6 +5,7 @@ use crate::quorum::Quorum;
 use crate::run::RUN_STEP;
 use crate::session::hearing::Hearing;
 use crate::session::paused::PausedResyncs;
+use crate::session::replicas::Replicas;
 use crate::session::reservation_table::ReservationTable;
 use crate::session::view::{SharedView, View};
 use std::collections::BTreeMap;
@@ -13,6 +14,7 @@ use std::sync::{Arc, Weak};
 use tandem_lock::Mutex;
 use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::hold::HoldPoint;
+use tandem_store::resync::RepeatedMerges;
 
 /// One process as an endpoint of all its links, in both directions.
 #[derive(Debug)]
@@ -27,6 +29,10 @@ pub struct Endpoint {
     pub(crate) voter_turn: Permits,
     /// Full resyncs of this instance that wait for their next connection.
     pub paused: PausedResyncs,
+    /// The merges of its primary that this instance repeats.
+    pub merges: Arc<RepeatedMerges>,
+    /// The replicas that repeat the merges of this instance.
+    pub(crate) replicas: Replicas,
     /// Number of resyncs served since the process started.
     pub served: Served,
     /// State of quorum mode.
@@ -59,6 +65,8 @@ impl Endpoint {
             full_resyncs: Permits::new(full_resyncs_max),
             voter_turn: Permits::new(1),
             paused: PausedResyncs::default(),
+            merges: Arc::default(),
+            replicas: Replicas::default(),
             served: Served::default(),
             quorum: Arc::default(),
             hearing: Arc::default(),

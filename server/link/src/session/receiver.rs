@@ -27,5 +27,5 @@ pub use error::ReceiveError;
 pub(crate) use full_resync::CHUNK_BYTES_MAX;
 pub use hello::{has_objects_to_compare, held_databases, reason_to_redial, request_refills};
 pub use incoming::Switched;
-pub use reason::Reason;
+pub use reason::{Delay, Reason};
 pub use session::{Progress, ReceiverSession};

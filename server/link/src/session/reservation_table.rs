@@ -272,7 +272,10 @@ impl ReservationTable {
         if !is_writer && state.announced.is_none() {
             return Some(Lsn::ZERO);
         }
-        state.all.lowest(|one| needed_from(database, one))
+        // A replica reports a merge only some time after its primary has switched.
+        state
+            .all
+            .lowest(|one| database.needed_by_replica(&held_in(database, one)))
     }
 
     /// Removes a group from the data set. `frontiers` are the contents of each database at that moment.
@@ -311,6 +314,13 @@ impl ReservationTable {
         Ok(())
     }
 
+    /// Whether a replica is linked, or is expected to return.
+    pub(crate) fn has_replicas(&self) -> bool {
+        let state = self.state.lock();
+        let mut owners = state.all.iter();
+        owners.any(|(owner, one)| matches!(owner, Owner::Replica(_)) && !one.has_ended())
+    }
+
     /// Returns the groups that were removed from the data set.
     pub fn removed(&self) -> Removed {
         self.state.lock().all.removed().clone()
@@ -340,7 +350,11 @@ impl ReservationTable {
             let mut log_bytes = 0;
             let mut needs_full_resync = one.has_ended();
             for database in store.opened() {
-                match needed_from(database, one) {
+                let needed = match owner {
+                    Owner::Replica(_) => database.needed_by_replica(&held_in(database, one)),
+                    Owner::Member(_) => needed_from(database, one),
+                };
+                match needed {
                     _ if one.has_ended() => {}
                     Some(lsn) => log_bytes += database.log.written().bytes_since(lsn),
                     None => needs_full_resync = true,
@@ -388,12 +402,13 @@ fn held_by(hello: &Hello, number: StoredDatabase) -> Frontier {
 /// Returns the LSN from which a reservation needs a database's log, or `None` if some of that log
 /// was purged.
 fn needed_from(database: &Database, one: &Reservation) -> Option<Lsn> {
-    let held = {
-        let commit = database.commit();
-        one.frontier(database.number)
-            .vector(&commit.history.origins)
-    };
-    database.needed_from(&held)
+    database.needed_from(&held_in(database, one))
+}
+
+fn held_in(database: &Database, one: &Reservation) -> VersionVector {
+    let commit = database.commit();
+    one.frontier(database.number)
+        .vector(&commit.history.origins)
 }
 
 fn encode(all: &Reservations, now: Now, out: &mut Vec<u8>) {

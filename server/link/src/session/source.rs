@@ -13,6 +13,7 @@ mod offers;
 mod prefix;
 mod pulse;
 mod receiver;
+mod resyncing;
 mod scanning;
 mod session;
 mod settings;

@@ -96,6 +96,15 @@ impl View {
             .all(|(index, row)| row.high <= self.high(index) || self.is_own(index))
     }
 
+    /// Returns the records of the known origins.
+    pub(crate) fn vector(&self) -> VersionVector {
+        let mut vector = VersionVector::new();
+        for (index, high) in (0..).map(OriginIndex).zip(&self.highs) {
+            vector.raise(index, *high);
+        }
+        vector
+    }
+
     /// Whether everything that the instance holds is in `vv`.
     pub fn is_within(&self, vv: &VersionVector) -> bool {
         self.unknown.is_empty()

@@ -12,14 +12,23 @@ use tandem_instance::base::machine::uptime_ms;
 use tandem_link::freshness::{Admission, Limit, Unconfirmed};
 use tandem_merge::{Dot, Origin};
 use tandem_proto::StoredDatabase;
+use tandem_store::Lsn;
 use tokio::time::sleep;
 
 /// Interval between decisions, and between looks at the setting while it is off.
 const PERIOD: Duration = Duration::from_millis(20);
 const IDLE_PERIOD: Duration = Duration::from_millis(250);
 
-/// The last local write to each database.
-type Position = Vec<(StoredDatabase, Dot)>;
+/// The last local write to one database.
+#[derive(Debug, Clone, Copy)]
+struct LastWrite {
+    database: StoredDatabase,
+    dot: Dot,
+    /// The log ends here, at or after the write.
+    lsn: Lsn,
+}
+
+type Position = Vec<LastWrite>;
 
 /// The writes of one origin that each site has not confirmed.
 #[derive(Default)]
@@ -84,20 +93,27 @@ impl Backlogs {
             .retain(|name, _| sites.iter().any(|it| it.name == *name));
         let decide = |site: Site| {
             let now_ms = uptime_ms();
-            let shared = || {
-                last_writes
-                    .iter()
-                    .filter(|(database, _)| site.shares(*database))
+            let shared = || last_writes.iter().filter(|it| site.shares(it.database));
+            let count = shared().map(|it| it.dot.sequence).sum();
+            // A full resync confirms nothing before its end, but it ends only if the link keeps up with the writers.
+            let resync_of = |database| {
+                site.resync_of(server, database)
+                    .filter(|_| !limit.includes_absent)
             };
-            let count = shared().map(|(_, dot)| dot.sequence).sum();
             let has_reached = |position: &Position| {
-                let mut served = position.iter().filter(|it| !server.is_elsewhere(it.0));
-                served.all(|(database, dot)| site.holds(server, *database, *dot))
+                let mut served = position
+                    .iter()
+                    .filter(|it| !server.is_elsewhere(it.database));
+                served.all(|it| match resync_of(it.database) {
+                    Some(link) => link.has_passed_in_resync(it.database, it.lsn),
+                    None => site.holds(server, it.database, it.dot),
+                })
             };
+            let is_present = site.is_present || shared().any(|it| resync_of(it.database).is_some());
             let backlog = self.by_site.entry(site.name.clone()).or_default();
             backlog.sample(count, || shared().copied().collect(), now_ms);
             backlog.confirm(has_reached, now_ms);
-            (backlog.admit(limit, site.is_present, now_ms), site.name)
+            (backlog.admit(limit, is_present, now_ms), site.name)
         };
         let decisions = sites.into_iter().map(decide);
         decisions.filter(|it| it.0 != Admission::Open).max()
@@ -110,7 +126,11 @@ fn last_writes(server: &Server) -> Position {
         let commit = database.commit();
         let origin = commit.own()?;
         let sequence = commit.history.vv.high(origin);
-        (sequence > 0).then_some((database.number, Dot { origin, sequence }))
+        (sequence > 0).then(|| LastWrite {
+            database: database.number,
+            dot: Dot { origin, sequence },
+            lsn: database.last_record(),
+        })
     });
     last.collect()
 }

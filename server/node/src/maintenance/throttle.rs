@@ -1,4 +1,5 @@
-//! Sets the write rate after each check of the memory: the lowest that memory, volume, replay, compaction and eviction allow.
+//! Sets the write rate after each check of the memory: the lowest that memory, volume, replay, compaction, eviction and
+//! merges allow.
 
 use super::pacing::{
     Pacer, REMOVAL_TIME, Sample, rate_for_eviction, rate_for_excess, rate_for_removals,
@@ -38,6 +39,7 @@ pub(super) struct Throttle {
     waited: Duration,
     waited_at: Option<Instant>,
     lines: LogLimiter,
+    merge_lines: LogLimiter,
 }
 
 impl Throttle {
@@ -48,6 +50,7 @@ impl Throttle {
             waited: Duration::ZERO,
             waited_at: None,
             lines: LogLimiter::new(),
+            merge_lines: LogLimiter::new(),
         }
     }
 
@@ -83,7 +86,8 @@ impl Throttle {
         let is_low = |rate: Option<u64>| rate.is_some_and(|rate| rate < NOTED_RATE);
         let has_waited = self.review_waits(instance.pressure.throttled());
         let is_short = is_low(for_memory) || (has_waited && is_low(for_disk));
-        let rate = lowest([for_disk, rate_for_eviction(found.eviction_lag)]);
+        let for_merge = self.rate_for_merge(instance, has_waited);
+        let rate = lowest([for_disk, for_merge, rate_for_eviction(found.eviction_lag)]);
         instance
             .pressure
             .end_check(found.held_bytes, rate, is_short);
@@ -102,6 +106,20 @@ impl Throttle {
                 "throttling writers, because the disk is too slow or nearly full"
             );
         }
+    }
+
+    /// Returns the rate at which all merges catch up with the writers.
+    fn rate_for_merge(&mut self, instance: &Instance, has_waited: bool) -> Option<u64> {
+        let rates = instance.store.opened().filter_map(|it| it.catch_up_rate());
+        let rate = rates.min()?.max(RATE_MIN);
+        if has_waited && let Some(omitted) = self.merge_lines.admit() {
+            tracing::warn!(
+                rate,
+                omitted,
+                "throttling writers, until a merge has caught up with them"
+            );
+        }
+        Some(rate)
     }
 
     fn rate_for_space(&self, instance: &Instance, space: Space) -> Option<u64> {

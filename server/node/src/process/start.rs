@@ -8,7 +8,7 @@ use super::service::PidFile;
 use crate::import::control::{Control, watch_primary};
 use crate::maintenance::returning::Returning;
 use crate::maintenance::site_lag;
-use crate::maintenance::{compaction, save_conflicts, scrub, time_index};
+use crate::maintenance::{compaction, merges, save_conflicts, scrub, time_index};
 use crate::maintenance::{schedule, standby, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
@@ -70,7 +70,7 @@ pub struct Running {
     stop_accepting: Box<dyn Fn() + Send>,
     serving: Vec<JoinHandle<()>>,
     syncing: JoinHandle<()>,
-    keeping: [JoinHandle<()>; 5],
+    keeping: [JoinHandle<()>; 6],
     unloading: JoinHandle<()>,
     http_server: Option<HttpServer>,
     _claim: Claim,
@@ -407,6 +407,7 @@ fn serve(
         spawn_task("tandem-upkeep", schedule::run)?,
         spawn_task("tandem-scrub", |server| scrub::run(server))?,
         spawn_task("tandem-compact", |server| compaction::run(server))?,
+        spawn_task("tandem-merge", |server| merges::run(server))?,
         spawn_task("tandem-by-time", |server| time_index::run(server))?,
         spawn_task("tandem-journal", |server| save_conflicts::run(server))?,
     ];

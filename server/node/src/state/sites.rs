@@ -69,12 +69,29 @@ impl Site {
         let origin = stored.and_then(|it| it.commit().history.origins.origin(dot.origin));
         origin.is_some_and(|it| confirmed.high(&it) >= dot.sequence)
             || server
-                .gateway()
-                .is_some_and(|it| it.has_delivered(*id, database, dot))
+                .receiver_of(*id)
+                .is_some_and(|it| it.holds(database, dot))
+    }
+
+    /// Returns the link on which the site gets a full resync of a database.
+    pub(crate) fn resync_of(
+        &self,
+        server: &Server,
+        database: StoredDatabase,
+    ) -> Option<Arc<Receiver>> {
+        let link = match &self.receipts {
+            Receipts::Link(link) => link.clone(),
+            Receipts::Catalog(all) => server.receiver_of(all.get(&database)?.0),
+        };
+        link.filter(|it| it.is_resyncing(database))
     }
 }
 
 impl Server {
+    fn receiver_of(&self, duplication: u64) -> Option<Arc<Receiver>> {
+        self.gateway()?.receiver_of(duplication)
+    }
+
     /// Returns the peers, and the clusters whose first copy is complete.
     pub(crate) fn sites(&self) -> Vec<Site> {
         let linked = self.links().map(|it| it.shared.present(LinkKind::Peer));

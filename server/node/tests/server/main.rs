@@ -37,6 +37,7 @@ mod limits;
 mod logins;
 mod lost;
 mod measuring;
+mod merging;
 mod migrate;
 mod modules;
 mod monitor;

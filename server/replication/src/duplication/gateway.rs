@@ -15,7 +15,7 @@ use tandem_link::duplication::{
 use tandem_link::source::Receiver;
 use tandem_link::{Frontier, FullMode};
 use tandem_lock::{Mutex, order};
-use tandem_merge::{Dot, Origin};
+use tandem_merge::Origin;
 use tandem_proto::status::duplication::{DuplicationStatus, Traffic};
 use tandem_proto::{Address, ServerId, ShardId, StoredDatabase};
 use tandem_store::{Database, Lsn, StoreError};
@@ -223,10 +223,9 @@ impl Gateway {
             .min()
     }
 
-    /// Whether the other cluster has acknowledged a record over a session that this instance runs.
-    pub fn has_delivered(&self, id: u64, database: StoredDatabase, dot: Dot) -> bool {
-        let session = self.with_sessions(id, |all| all.outgoing.newest());
-        session.is_some_and(|it| it.holds(database, dot))
+    /// Returns the other cluster's end of the session that sends a duplication, if there is one.
+    pub fn receiver_of(&self, id: u64) -> Option<Arc<Receiver>> {
+        self.with_sessions(id, |all| all.outgoing.newest())
     }
 
     pub(super) fn with_sessions<T>(&self, id: u64, with: impl FnOnce(&mut Sessions) -> T) -> T {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_link::Message;
-use tandem_link::freshness::{QUESTION_PERIOD_MS, Report, Standing};
+use tandem_link::freshness::{CURRENT_MS, QUESTION_PERIOD_MS, Report, Standing};
 use tandem_link::message::FRESHNESS_WANTED;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -59,6 +59,9 @@ pub(crate) async fn ask(
 /// Takes in a report, after the records before it were applied.
 pub(crate) fn note_report(shared: &Shared, upstream: &Upstream, mut report: Report) {
     report.asked_ms = report.asked_ms.min(uptime_ms());
+    if uptime_ms() <= report.asked_ms + CURRENT_MS {
+        upstream.counts.attempts.lock().note_current(uptime_ms());
+    }
     let freshness = &shared.instance.freshness;
     freshness.with_table(|it| it.merge(upstream.scope, &report));
     let mut answers = upstream.answers.lock();

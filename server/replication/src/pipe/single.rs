@@ -132,7 +132,8 @@ pub async fn receive(
     let mut hello = hello(
         shared,
         &settings,
-        Version::CURRENT,
+        // A tunnel has no greeting, and later versions concern only the links within a group.
+        Version::PACKED_JSON,
         LinkKind::Peer,
         false,
         *requested,

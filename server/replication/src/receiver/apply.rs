@@ -14,7 +14,8 @@ use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tandem_instance::base::machine::now;
+use std::time::Duration;
+use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_instance::base::publication::{Topic, USES_CHANNEL};
 use tandem_instance::identity::StoredRole;
 use tandem_link::Now;
@@ -28,6 +29,9 @@ use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tandem_store::{Crew, Database, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;
+
+/// Interval at which a merge looks whether the replicas are ready for its switch.
+const REPLICAS_POLL_PERIOD: Duration = Duration::from_millis(2);
 
 /// Reason why the thread has ended.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +56,7 @@ pub(crate) struct Applier {
     pub(crate) sync_always: bool,
     /// The threads for large batches, if there are several.
     pub(crate) crew: Option<Crew>,
+    pub(crate) has_begun_resync: AtomicBool,
     pub(crate) has_resynced: AtomicBool,
     /// Signals that the source exchanges its journal of conflicts.
     pub(crate) conflicts_offered: Arc<Notify>,
@@ -165,8 +170,11 @@ impl Applier {
                     None => Ok(()),
                 };
             }
-            if session.has_backlog() && queue.is_idle() {
+            if (session.has_backlog() || session.awaits_replicas()) && queue.is_idle() {
                 queue.read_ahead();
+                if !session.has_backlog() {
+                    std::thread::sleep(REPLICAS_POLL_PERIOD);
+                }
                 let flow = self.step(&mut session, &queue, 0, |session, now, out| {
                     session.work_off_backlog(self, now, out)
                 })?;
@@ -259,13 +267,8 @@ impl Applier {
         if !progress.switched.is_empty() && !session.is_resyncing() {
             *self.upstream.requested_resync.lock() = None;
         }
-        if matches!(taken, Err(ReceiveError::Store(StoreError::NeedsState))) {
-            let mut requested = self.upstream.requested_resync.lock();
-            requested.get_or_insert(FullMode::Merge);
-        }
-        if progress.needs_replacement {
-            let mut requested = self.upstream.requested_resync.lock();
-            requested.get_or_insert(FullMode::Replace);
+        if let Some(mode) = progress.needed_resync {
+            self.upstream.requested_resync.lock().get_or_insert(mode);
         }
 
         // Before the ack, so that `WAIT` also waits until changed users are in effect.
@@ -277,6 +280,9 @@ impl Applier {
         let lacks_more = self.note_refills(&progress.switched)?;
         self.note(progress);
         queue.answer(answer);
+        if taken.is_err() {
+            self.upstream.counts.attempts.lock().end_series();
+        }
         taken?;
         for number in changed {
             self.serve_waiting(number)?;
@@ -367,8 +373,13 @@ impl Applier {
     /// Updates statistics and status.
     pub(crate) fn note(&self, progress: Progress) {
         let (shared, upstream) = (&self.shared, &self.upstream);
-        if progress.appended.is_some() || !progress.switched.is_empty() {
+        let has_grown = progress.appended.is_some() || progress.has_logged_steps;
+        if has_grown || !progress.switched.is_empty() {
             shared.instance.announce_log();
+        }
+        if progress.has_logged_steps && self.sync_always {
+            // A quorum commits them only once they are synced.
+            shared.instance.syncer.request();
         }
         if progress.has_committed {
             shared.instance.logs.announce_committed_if_awaited();
@@ -383,7 +394,16 @@ impl Applier {
         if let Some((database, lsn)) = progress.received {
             upstream.received.lock().insert(database, lsn);
         }
+        if progress.has_begun_resync && !self.has_begun_resync.swap(true, Ordering::Relaxed) {
+            let is_requested = upstream.requested_resync.lock().is_some();
+            let mut attempts = counts.attempts.lock();
+            if is_requested {
+                attempts.end_series();
+            }
+            attempts.note_begun(uptime_ms());
+        }
         for switched in progress.switched {
+            counts.attempts.lock().note_ended(uptime_ms());
             // The databases of one connection count as one resync.
             if !self.has_resynced.swap(true, Ordering::Relaxed) {
                 counts.full_resyncs.fetch_add(1, Ordering::Relaxed);

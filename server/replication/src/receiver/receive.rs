@@ -332,17 +332,14 @@ fn begin(
         welcome,
         adoption,
     } = agreed;
-    let threads = match hello.kind {
-        LinkKind::Replica => applying_threads(&shared.instance.config.read()),
-        // The stripes of a run are locked together, which would delay the writes of a master's own clients.
-        LinkKind::Peer | LinkKind::Handover => 1,
-    };
+    let threads = applying_threads(&shared.instance.config.read());
     let applier = Applier {
         shared: Arc::clone(shared),
         upstream: Arc::clone(upstream),
         adoption,
         sync_always: settings.sync_always,
         crew: (threads > 1).then(|| Crew::new(threads)),
+        has_begun_resync: false.into(),
         has_resynced: false.into(),
         conflicts_offered: Arc::default(),
         withheld: withheld_by(&welcome),

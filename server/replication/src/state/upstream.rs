@@ -1,5 +1,6 @@
 //! A link that this instance dials, with its status.
 
+use super::attempts::Attempts;
 use super::refill::Refill;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::identity::Target;
 use tandem_link::freshness::{CURRENT_MS, Scope, Source, Standing};
-use tandem_link::receiver::Reason;
+use tandem_link::receiver::{Delay, Reason};
 use tandem_link::{FullMode, Welcome};
 use tandem_lock::{Mutex, order};
 use tandem_proto::status::transfer::TransferStatus;
@@ -59,6 +60,7 @@ pub(crate) struct LinkCounts {
     pub(crate) partial_resyncs: AtomicU64,
     /// Number of applied records.
     pub(crate) applied: AtomicU64,
+    pub(crate) attempts: Mutex<Attempts>,
 }
 
 /// The answers of a source to the question how current it is. Times are uptimes.
@@ -198,6 +200,13 @@ impl Upstream {
         reason: Reason,
         transfer: Option<TransferStatus>,
     ) {
+        let attempt = self.counts.attempts.lock().count();
+        let reason = match reason {
+            Reason::Resyncing(count, None) if attempt > 1 => {
+                Reason::Resyncing(count, Some(Delay::Log { attempt }))
+            }
+            reason => reason,
+        };
         let mut shown = self.shown.lock();
         if state.is_stopped() && (shown.state != state || shown.reason != reason) {
             tracing::warn!(
@@ -376,7 +385,7 @@ mod tests {
         };
         let shown = ReportedState {
             state: LinkState::FullResync,
-            reason: Reason::Resyncing(1),
+            reason: Reason::Resyncing(1, None),
             server_id: ServerId(1),
             instance_id: InstanceId::default(),
             run: 1,

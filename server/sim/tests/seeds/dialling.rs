@@ -117,6 +117,7 @@ impl World {
             self.report.applied += progress.applied;
             self.report.parts += progress.parts;
             self.report.continued += progress.continued;
+            self.report.repeated_merges += progress.repeated_merges;
             if let Some(needs_resync) = progress.diverged {
                 self.report.rewinds += u64::from(!needs_resync);
                 self.report.overwrites += u64::from(needs_resync);

@@ -327,6 +327,7 @@ impl Instance {
     /// Ends the process, and the machine with it if power is lost.
     pub(crate) fn stop(&mut self, how: Crash, random: &mut Random) {
         self.endpoint.paused.close();
+        self.endpoint.merges.cancel_all();
         self.store = None;
         self.pause = None;
         self.dials.clear();

@@ -60,6 +60,7 @@ pub(crate) struct LinkProgress {
     /// Parts of chunks.
     pub(crate) parts: u64,
     pub(crate) continued: u64,
+    pub(crate) repeated_merges: u64,
     /// Set if the receiver had records that its leader lacks: whether only a full resync can discard them.
     pub(crate) diverged: Option<bool>,
 }
@@ -120,12 +121,13 @@ fn decode(payload: &[u8]) -> Result<Message<'_>, LinkEnd> {
     Message::decode(payload).map_err(|error| LinkEnd::broken("wire", &error))
 }
 
-/// Returns the sum of the highest sequences of all origins on an instance.
+/// Returns the sum of the highest sequences of all origins on an instance, except the one under which it writes.
 fn sequences(instance: &Instance) -> u64 {
     let all = instance.databases().chain(instance.store().leftovers());
     let passed = all.map(|database| {
         let commit = database.commit();
         let rows = commit.history.vv.rows();
+        let rows = rows.filter(|(origin, _)| Some(*origin) != commit.own());
         rows.map(|(_, row)| row.high).sum::<u64>()
     });
     passed.sum()
@@ -400,7 +402,14 @@ impl Link {
         self.progress.continued += u64::from(matches!(message, Message::FullResumed { .. }));
         let taken = if lane == Lane::Control {
             let heard = control(&receiver.endpoint, message, now, &mut out);
-            heard.map_err(|ended| LinkEnd::Transient(ended.to_string()))
+            heard.map_err(|ended| LinkEnd::Transient(ended.to_string()))?;
+            if session.awaits_replicas() {
+                let host = running(receiver)?;
+                let waited = session.work_off_backlog(&host, now, &mut out);
+                waited.map_err(LinkEnd::from)
+            } else {
+                Ok(())
+            }
         } else {
             let host = running(receiver)?;
             let mut lossy = Vec::new();
@@ -421,7 +430,10 @@ impl Link {
             // Each record is the next one of its origin.
             let passed = sequences(receiver).saturating_sub(before);
             let progress = session.progress();
-            if progress.switched.is_empty() && passed != progress.applied {
+            if progress.switched.is_empty()
+                && !progress.has_repeated_merge
+                && passed != progress.applied
+            {
                 let text = format!("{}: {passed} passed by {}", receiver.name, progress.applied);
                 return Err(LinkEnd::Broken(Failure::new("order", text)));
             }
@@ -445,12 +457,11 @@ impl Link {
             if !progress.switched.is_empty() && !session.is_resyncing() {
                 dial.requested_resync = None;
             }
-            if progress.needs_replacement {
-                dial.requested_resync.get_or_insert(FullMode::Replace);
-            }
+            dial.requested_resync = dial.requested_resync.or(progress.needed_resync);
         }
         self.has_switched |= !progress.switched.is_empty();
         self.progress.applied += progress.applied;
+        self.progress.repeated_merges += u64::from(progress.has_repeated_merge);
         if !self.has_switched {
             self.progress.duplicates += progress.duplicates;
         }

@@ -28,6 +28,8 @@ report! {
     switched,
     /// Full resyncs that continued on another connection.
     continued,
+    /// Merges that a replica repeated from its primary's log.
+    repeated_merges,
     /// Links that needed log which was purged or damaged.
     lost_places,
     /// Processes started.

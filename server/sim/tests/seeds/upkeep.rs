@@ -26,6 +26,9 @@ impl World {
         for database in &databases {
             self.maintain(at, database)?;
         }
+        let merges = &self.instances[at].endpoint.merges;
+        // A replica may reach the switch at any stage of its preparation.
+        while !merges.is_empty() && self.random.below(4) > 0 && merges.prepare() {}
         let instance = &mut self.instances[at];
         let route = instance.front.routing.stored();
         instance.identity.route = route.or(instance.identity.route.take());

@@ -19,6 +19,7 @@ use crate::error::StoreError;
 use crate::record_info::RecordInfo;
 use smallvec::SmallVec;
 use tandem_merge::history::Admission;
+use tandem_merge::record::has_merge_step;
 use tandem_merge::{Dot, Effect, EffectReader, RecordHeader, VersionVector};
 
 /// Least number of records in a batch.
@@ -61,10 +62,11 @@ struct Plan<'r> {
 }
 
 impl<'r> Plan<'r> {
-    /// Returns `None` for a record that is large or invalid, or has a mark, a flush or a copy.
-    fn decode(record: &'r [u8], map: &OriginMap) -> Option<Self> {
+    /// Returns `None` for a record that is large or invalid, or has a mark, a flush, a copy or a step of a merge.
+    /// A writer also leaves out removals by expiry, because it may have to [keep the key](Database::keep_renewed).
+    fn decode(record: &'r [u8], map: &OriginMap, is_writer: bool) -> Option<Self> {
         let (header, effects) = RecordHeader::decode(record).ok()?;
-        if !header.closes.is_empty() || record.len() > RECORD_BYTES_MAX {
+        if !header.closes.is_empty() || has_merge_step(record) || record.len() > RECORD_BYTES_MAX {
             return None;
         }
         let mut plan = Self {
@@ -80,7 +82,8 @@ impl<'r> Plan<'r> {
         let mut begun: Option<(&[u8], usize)> = None;
         let mut offset = 0;
         while let Some(effect) = reader.next_effect().ok()? {
-            if matches!(effect, Effect::Copy { .. }) {
+            let may_be_renewed = is_writer && matches!(effect, Effect::Expire { .. });
+            if may_be_renewed || matches!(effect, Effect::Copy { .. }) {
                 return None;
             }
             let key = effect.key()?;
@@ -137,12 +140,14 @@ impl<'b> Batch<'b> {
             return None;
         }
         let residence = database.cells.residence()?;
+        let is_writer = database.own().is_some();
         let mut plans = Vec::new();
         plans.resize_with(records.len(), || None);
         let shares = records.chunks(SHARE).zip(plans.chunks_mut(SHARE));
         crew.for_each(records.len() / SHARE, shares, |(records, plans)| {
             for (record, plan) in records.iter().copied().zip(plans) {
-                *plan = Plan::decode(record, map).and_then(|it| it.load(database, &residence));
+                *plan = Plan::decode(record, map, is_writer)
+                    .and_then(|it| it.load(database, &residence));
             }
         });
         Some(Self {

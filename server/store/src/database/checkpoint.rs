@@ -113,8 +113,11 @@ impl Database {
         self.upkeep.is_locked()
     }
 
-    /// Whether no checkpoint is being written, and none has just failed.
+    /// Whether no checkpoint is being written, none has just failed, and none would delay the switch of a merge.
     pub fn is_ready_for_checkpoint(&self) -> bool {
+        if self.switch_due.lock().is_some_and(|it| Instant::now() < it) {
+            return false;
+        }
         let is_rested = |until| Instant::now() >= until || !self.retired.lock().is_empty();
         let upkeep = self.upkeep.try_lock();
         upkeep.is_some_and(|upkeep| upkeep.rests_until.is_none_or(is_rested))

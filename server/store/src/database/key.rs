@@ -1,6 +1,6 @@
 //! The fast path for commands on a single key, whose object is looked up only once.
 
-use super::{Database, Locked, Receipt};
+use super::{Database, Extras, Locked, Receipt};
 use crate::cells::KeyGuard;
 use crate::cold::ColdObjects;
 use crate::error::StoreError;
@@ -150,7 +150,7 @@ impl<'d> LockedKey<'d, '_> {
             return Ok(None);
         }
         let database = self.database;
-        let receipt = database.append_own(self.own, effects, self.now, false, &[])?;
+        let receipt = database.append_own(self.own, effects, self.now, Extras::default())?;
         let applied = database.cells.apply_key(
             &mut self.guard,
             self.hash,

@@ -5,7 +5,7 @@
 //!                                           Err: an object was unreadable; discard reply and effects
 //! ```
 
-use super::{Database, Receipt};
+use super::{Database, Extras, Receipt};
 use crate::cells::Guards;
 use crate::cold::ColdObjects;
 use crate::error::StoreError;
@@ -123,7 +123,7 @@ impl Locked<'_> {
         }
         let database = self.database;
         let seen = has_copies(effects.bytes()).then(|| database.commit().history.vv.clone());
-        let receipt = database.append_own(self.own, effects, self.now, false, &[])?;
+        let receipt = database.append_own(self.own, effects, self.now, Extras::default())?;
         let fresh = &mut || database.fresh_tree();
         let applied = database.cells.apply(
             &mut self.guards,

@@ -447,6 +447,8 @@ impl Database {
             scans: AtomicUsize::new(0),
             failed_scan: Mutex::new(None),
             side_bytes: AtomicUsize::new(0),
+            catch_up_rate: None.into(),
+            switch_due: Mutex::default(),
             remnant: Mutex::new(remnant),
             outgrown_at: Mutex::default(),
             next_tree,
@@ -475,6 +477,7 @@ fn first_commit(frame: Frame, history: History, last: Stamp) -> Commit {
         numbered_at: 0,
         earlier_receivers: crate::earlier::EarlierReceivers::default(),
         packing: crate::earlier::Packing::default(),
+        logged_merges: crate::logged_merges::LoggedMerges::default(),
     }
 }
 

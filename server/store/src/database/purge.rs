@@ -56,7 +56,7 @@ impl Database {
             overrun |= !spare && next.base > horizon;
             // The version vectors in discarded log do not describe the current state.
             if next.base >= self.serve_from() {
-                self.commit.lock().history.base.join(&next.vv);
+                self.commit.lock().raise_base(&next.vv);
             }
             self.log
                 .remove_oldest(oldest.number)

@@ -65,7 +65,7 @@ impl Database {
             Some(info) => (info.vv, info.base),
             None => (commit.history.vv.clone(), commit.head()),
         };
-        commit.history.base.join(&vv);
+        commit.raise_base(&vv);
         self.serve_from.fetch_max(base, Ordering::AcqRel);
         self.needs_checkpoint.store(true, Ordering::Release);
     }

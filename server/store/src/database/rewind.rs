@@ -105,6 +105,7 @@ impl Database {
         self.cells
             .swap(&mut guards, &mut replay.cells, &history.origins);
         commit.history = history;
+        commit.logged_merges.clear();
         self.note_numbering(&mut commit);
         self.serve_from.store(head, Ordering::Release);
         self.point.restart_at(head);

@@ -152,17 +152,10 @@ fn the_receiver_of_a_full_resync_merges_no_incomplete_object() {
     let (empty, site) = (Site::new(2, 1), master());
     damage_first_page(&site.database, None);
     let mut resync = Resync::begin(&empty, &site, Mode::Merge);
-    while let Some(chunk) = resync
-        .source
-        .next_chunk(1 << 16, &mut Vec::new())
-        .expect("scans")
-    {
-        resync
-            .receiver
-            .chunk(chunk, Vec::new())
-            .expect("takes a chunk");
-    }
-    assert_page_error(resync.receiver.end_scan());
+    let (source, receiver) = (&mut resync.source, &mut resync.receiver);
+    let next = || source.next_chunk(1 << 16, &mut Vec::new()).expect("scans");
+    let mut chunks = std::iter::from_fn(next);
+    assert_page_error(chunks.try_for_each(|chunk| receiver.chunk(chunk, Vec::new())));
 }
 
 #[test]

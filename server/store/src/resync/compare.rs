@@ -2,12 +2,16 @@
 //!
 //! Objects are packed as the source would pack them. Whatever cannot be read or translated matches no digest, and so is
 //! fetched from the source.
+//!
+//! A merge skips the buckets that are equal. It keeps the local objects of the others, so that it reads them only once.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use tandem_merge::{Object, OriginIndex, PartEnd};
 
+use super::Mode;
 use super::image::{visit_range, whole};
+use super::local_range::LocalRange;
 use super::outline::{Found, Outline};
 use super::packed::{PackedObjects, pack_later, pack_object, part_of};
 use super::part::{PartRange, copy_part};
@@ -23,10 +27,36 @@ const READ_FACTOR: u64 = 4;
 const READ_BYTES_MIN: u64 = 1 << 20;
 const READ_BYTES_MAX: u64 = 32 << 20;
 
+/// Local objects are kept for a chunk up to its size and this many bytes. If there are more, they are read again.
+const KEPT_BYTES: usize = 16 << 10;
+
+/// A chunk of the source.
+pub(super) struct Completed {
+    /// All of its objects.
+    pub(super) packed: Vec<u8>,
+    /// `None` if the two sides have to be compared in full.
+    pub(super) unequal: Option<Unequal>,
+}
+
+/// The objects of both sides in the buckets that differ.
+pub(super) struct Unequal {
+    pub(super) theirs: Vec<u8>,
+    /// Consecutive ranges that cover the chunk. There are none for a part of a large object, which is then equal.
+    pub(super) ours: Vec<LocalRange>,
+}
+
+/// What a merge has learned from the local objects of an outline.
+struct Compared {
+    /// For each bucket, whether the local objects match it.
+    is_equal: Vec<bool>,
+    /// The local objects of the other buckets.
+    ours: Vec<LocalRange>,
+}
+
 /// The receiver's state between outlines and their chunks, which arrive in the same order.
-#[derive(Default)]
 pub(super) struct Comparison {
-    awaited: VecDeque<Found>,
+    mode: Mode,
+    awaited: VecDeque<(Found, Option<Compared>)>,
     /// The end of the last part, unless it was the last one of its object.
     part_end: Option<PartEnd>,
 }
@@ -47,10 +77,13 @@ impl WantedPart<'_> {
 }
 
 impl Comparison {
-    /// Continues within a large object, after this element.
-    pub(super) fn after(part_end: Option<PartEnd>) -> Self {
-        let awaited = VecDeque::new();
-        Self { awaited, part_end }
+    /// Begins to compare. `part_end` is the element after which a large object continues.
+    pub(super) fn new(mode: Mode, part_end: Option<PartEnd>) -> Self {
+        Self {
+            mode,
+            awaited: VecDeque::new(),
+            part_end,
+        }
     }
 
     /// Returns the request for the buckets that are missing here.
@@ -66,7 +99,14 @@ impl Comparison {
         let outline = Outline::decode(outline)?;
         let part = self.next_part(&outline, map)?;
         let mut found = Found::nothing(&outline);
-        if let Some(remnant) = database.remnant() {
+        let mut compared = None;
+        if self.mode == Mode::Merge {
+            compared = match &part {
+                Some(part) => compare_part(database, map, &outline, part, &mut found),
+                None => compare_range(database, map, &outline, &mut found),
+            };
+        }
+        if let Some(remnant) = database.remnant().filter(|_| !found.is_complete()) {
             let mut packer = Packer::new(map, &outline);
             drop(match &part {
                 Some(part) => packer.read_part_of_remnant(database, &remnant, part),
@@ -74,7 +114,7 @@ impl Comparison {
             });
             found.add(&outline, &packer.packed);
         }
-        if !found.is_complete() {
+        if self.mode != Mode::Merge && !found.is_complete() {
             let mut packer = Packer::new(map, &outline);
             drop(match &part {
                 Some(part) => packer.read_part(database, part),
@@ -83,7 +123,7 @@ impl Comparison {
             found.add(&outline, &packer.packed);
         }
         let request = found.request();
-        self.awaited.push_back(found);
+        self.awaited.push_back((found, compared));
         Ok(request)
     }
 
@@ -109,70 +149,150 @@ impl Comparison {
     }
 
     /// Returns the objects of the next chunk. A source that sends no outlines sends them as they are.
-    pub(super) fn complete(&mut self, received: Vec<u8>) -> Result<Vec<u8>, StoreError> {
-        match self.awaited.pop_front() {
-            Some(found) => Ok(found.complete(received)?),
-            None => Ok(received),
-        }
+    pub(super) fn complete(&mut self, received: Vec<u8>) -> Result<Completed, StoreError> {
+        let Some((found, compared)) = self.awaited.pop_front() else {
+            return Ok(Completed {
+                packed: received,
+                unequal: None,
+            });
+        };
+        let (packed, places) = found.complete(received)?;
+        let unequal = compared.and_then(|Compared { is_equal, ours }| {
+            if !is_equal.contains(&true) {
+                let theirs = packed.clone();
+                return Some(Unequal { theirs, ours });
+            }
+            let buckets = places?.into_iter().zip(is_equal);
+            let differing = buckets.filter(|(_, is_equal)| !is_equal);
+            let theirs: Vec<&[u8]> = differing.map(|(place, _)| &packed[place]).collect();
+            let theirs = theirs.concat();
+            Some(Unequal { theirs, ours })
+        });
+        Ok(Completed { packed, unequal })
     }
+}
+
+/// Finds a part among the local elements. Returns `None` unless it is equal.
+fn compare_part(
+    database: &Database,
+    map: &OriginMap,
+    outline: &Outline<'_>,
+    part: &WantedPart<'_>,
+    found: &mut Found,
+) -> Option<Compared> {
+    let mut packer = Packer::new(map, outline);
+    drop(packer.read_part(database, part));
+    found.add(outline, &packer.packed);
+    found.is_complete().then(|| Compared {
+        is_equal: found.matches(),
+        ours: Vec::new(),
+    })
+}
+
+/// Finds the buckets of an outline among the local objects. Returns `None` if they were not all read, or are too many to
+/// keep.
+fn compare_range(
+    database: &Database,
+    map: &OriginMap,
+    outline: &Outline<'_>,
+    found: &mut Found,
+) -> Option<Compared> {
+    let mut packer = Packer::new(map, outline);
+    let mut ranges = Vec::new();
+    let mut foreign = Vec::new();
+    let mut unread = Some(outline.first);
+    while let Some(first) = unread
+        && packer.bytes_left > 0
+        && let Ok(range) = LocalRange::read(database, first, outline.last)
+    {
+        for object in range.objects() {
+            if !packer.add(object.key, object.state) {
+                foreign.push(outline.bucket_of(object.hash));
+            }
+        }
+        unread = (range.last < outline.last).then(|| range.last + 1);
+        ranges.push(range);
+    }
+    found.add(outline, &packer.packed);
+    if unread.is_some() {
+        return None;
+    }
+    for bucket in foreign {
+        found.forget(bucket);
+    }
+    let is_equal = found.matches();
+    let differs = |hash| !is_equal[outline.bucket_of(hash)];
+    let ours: Vec<_> = ranges.iter().map(|it| it.filter(differs)).collect();
+    let kept_bytes: usize = ours.iter().map(LocalRange::bytes).sum();
+    let fits = kept_bytes.saturating_sub(KEPT_BYTES) as u64 <= outline.bytes;
+    fits.then_some(Compared { is_equal, ours })
 }
 
 /// Packs local objects with the origin indexes of the source.
 struct Packer {
-    /// The source's index for each local one. `None` if they are the same.
-    indexes: Option<BTreeMap<OriginIndex, OriginIndex>>,
+    /// The source's index at each local one. `None` if they are the same.
+    indexes: Option<Vec<Option<OriginIndex>>>,
     bytes_left: usize,
     packed: Vec<u8>,
+    /// Buffer for one translated state.
+    state: Vec<u8>,
 }
 
 impl Packer {
     fn new(map: &OriginMap, outline: &Outline<'_>) -> Self {
         let bytes = outline.bytes.saturating_mul(READ_FACTOR);
+        let indexes = (!map.is_identity()).then(|| {
+            let inverse = map.inverse();
+            let end = inverse.keys().next_back().map_or(0, |it| it.0 + 1);
+            let indexes = (0..end).map(|at| inverse.get(&OriginIndex(at)).copied());
+            indexes.collect()
+        });
         Self {
-            indexes: (!map.is_identity()).then(|| map.inverse()),
+            indexes,
             bytes_left: bytes.clamp(READ_BYTES_MIN, READ_BYTES_MAX) as usize,
             packed: Vec::new(),
+            state: Vec::new(),
         }
     }
 
-    /// Appends a state to `out`. Returns `None` if it refers to an origin that the source does not know.
-    fn translate(&self, key: &[u8], state: &[u8], mut out: Vec<u8>) -> Option<Vec<u8>> {
+    /// Packs a state after `head`. Returns false if it refers to an origin that the source does not know.
+    fn pack(&mut self, key: &[u8], head: &[u8], state: &[u8]) -> bool {
+        self.state.clear();
+        self.state.extend_from_slice(head);
         match &self.indexes {
-            None => out.extend_from_slice(state),
+            None => self.state.extend_from_slice(state),
             Some(indexes) => {
-                let object = Object::decode(key, state, &|index| indexes.get(&index).copied());
-                object.ok()?.encode(&mut out);
-            }
-        }
-        Some(out)
-    }
-
-    /// Adds an object, which is large if it has no state. Returns whether more may be read.
-    fn add(&mut self, key: &[u8], state: Option<&[u8]>) -> bool {
-        match state {
-            None => pack_later(&mut self.packed, key),
-            Some(state) => {
-                if let Some(state) = self.translate(key, state, Vec::new()) {
-                    pack_object(&mut self.packed, key, &state);
+                let map = |index: OriginIndex| *indexes.get(index.at())?;
+                if Object::translate(state, &map, &mut self.state).is_err() {
+                    return false;
                 }
             }
         }
+        pack_object(&mut self.packed, key, &self.state);
+        true
+    }
+
+    /// Adds an object, which is large if it has no state. Returns false if it was left out.
+    fn add(&mut self, key: &[u8], state: Option<&[u8]>) -> bool {
         let bytes = key.len() + state.map_or(0, <[u8]>::len);
         self.bytes_left = self.bytes_left.saturating_sub(bytes);
-        self.bytes_left > 0
+        let Some(state) = state else {
+            pack_later(&mut self.packed, key);
+            return true;
+        };
+        self.pack(key, &[], state)
     }
 
     fn add_part(&mut self, part: &WantedPart<'_>, elements: &Object) {
         let mut state = Vec::new();
         elements.encode(&mut state);
-        if let Some(state) = self.translate(part.key, &state, part.head.to_vec()) {
-            pack_object(&mut self.packed, part.key, &state);
-        }
+        self.pack(part.key, part.head, &state);
     }
 
     fn read_range(&mut self, database: &Database, outline: &Outline<'_>) -> Result<(), StoreError> {
         visit_range(database, outline.first, outline.last, |key, state| {
-            self.add(key, state)
+            self.add(key, state);
+            self.bytes_left > 0
         })
     }
 
@@ -183,7 +303,8 @@ impl Packer {
     ) -> Result<(), StoreError> {
         for row in remnant.scan(outline.first, outline.last) {
             let row = row?;
-            if !self.add(row.key(), whole(&row)) {
+            self.add(row.key(), whole(&row));
+            if self.bytes_left == 0 {
                 break;
             }
         }

@@ -1,56 +1,44 @@
 //! The receiver's side of a full resync, from the first chunk to the switch.
 
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tandem_merge::{Dot, History, RecordHeader, Stamp, VersionVector};
+
+use super::Mode;
 use super::bookmark::Bookmark;
+use super::claim::Claim;
 use super::compare::Comparison;
-use super::ingest::Ingest;
-use super::side::Side;
+use super::merge::Merge;
+use super::rebuild::Rebuild;
 use super::source::Chunk;
-use super::spool::Spool;
-use super::{Mode, room};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
-use crate::log::{Class, LogReader};
-use crate::lsn::Lsn;
-use crate::tree::Tree;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
-use tandem_merge::codec::Reader;
-use tandem_merge::{History, RecordHeader, VersionVector};
 
-enum Stage {
-    /// Receives chunks. The history is the floor, on top of which records will be applied.
-    Scan(Ingest, Box<History>),
-    /// Receives records.
-    Records(Box<Side>),
-    /// Has failed or finished.
-    Ended,
+/// A state is refilled rather than merged if the source has this many times its size, and that of its log.
+const REFILL_FACTOR: u64 = 4;
+
+/// The new state.
+enum Target {
+    Merge(Box<Merge>),
+    Rebuild(Box<Rebuild>),
 }
 
-/// A full resync of one database that is being received. Dropping it before the switch leaves its tree as a remnant.
+/// A full resync of one database that is being received.
 pub struct FullResync {
-    pub(super) database: Arc<Database>,
-    pub(super) mode: Mode,
-    pub(super) tree: Arc<Tree>,
-    /// Whether a manifest may name the new tree.
-    pub(super) is_named: bool,
-    stage: Stage,
+    database: Arc<Database>,
+    mode: Mode,
+    target: Target,
     comparison: Comparison,
     /// `None` if no source could continue the scan.
     bookmark: Option<Bookmark>,
-    /// Records that wait, with local origin indexes.
-    spool: Spool,
     expected_bytes: u64,
     chunk_bytes: u64,
     /// The join of the version vectors of all chunks.
     scanned: VersionVector,
-    /// Reads the local log from the LSN of the floor on.
-    pub(super) own: LogReader,
-    /// LSN up to which the local log belongs to the backlog. It is fixed once the spool is empty, so the backlog ends.
-    backlog_end: Lsn,
-    /// LSN up to which the local log precedes the spool. After a bookmark, the source leaves out these records, although
-    /// the ones that it sends may depend on them.
-    prelude_end: Lsn,
     map: Arc<OriginMap>,
+    /// Must be dropped after the target.
+    _claim: Claim,
 }
 
 impl std::fmt::Debug for FullResync {
@@ -62,39 +50,56 @@ impl std::fmt::Debug for FullResync {
     }
 }
 
-impl Drop for FullResync {
-    fn drop(&mut self) {
-        match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Scan(ingest, _) => ingest.abandon(),
-            // After a flush, the scanned objects are of no use.
-            Stage::Records(side)
-                if !self.is_named && !Arc::ptr_eq(&side.cells.tree(), &self.tree) =>
-            {
-                side.delete_when_unused();
-            }
-            Stage::Records(_) | Stage::Ended => {}
-        }
-        if self.is_named {
-            self.tree.unmark_as_remnant();
-            drop(self.database.release_remnant());
-        } else if !self.tree.is_to_be_deleted() {
-            self.database.keep_remnant(Arc::clone(&self.tree));
-        }
-        self.database.pin.store(Lsn::MAX, Ordering::Release);
-        self.database.side_bytes.store(0, Ordering::Relaxed);
-        self.database.resyncing.store(false, Ordering::Release);
-    }
+/// Whether the local log has all records that a source lacks.
+fn has_log_for(database: &Database, theirs: &History) -> bool {
+    let mut history = database.commit().history.clone();
+    let source = history.adopt(theirs).vv;
+    history.can_serve(&source)
 }
 
 /// Whether a database is damaged. If its log lacks records that the source needs, only a merge can keep them, and one
 /// is tried unless it is known to fail.
 fn needs_refill(database: &Database, theirs: &History) -> bool {
-    if database.damage().is_none() {
-        return false;
+    database.damage().is_some()
+        && (has_log_for(database, theirs) || database.check_scannable().is_err())
+}
+
+impl Mode {
+    /// Returns the cheaper way to merge a state of about `bytes`. A refill writes each object only once, and keeps its
+    /// progress in a crash, but replicas cannot repeat it.
+    pub fn cheapest_merge(database: &Database, theirs: &History, bytes: u64) -> Self {
+        let local_bytes = database.state_bytes().max(database.log.bytes());
+        let is_small = database.cells.keys() == 0 || local_bytes < bytes / REFILL_FACTOR;
+        if is_small && !database.has_holes() && has_log_for(database, theirs) {
+            Self::Refill
+        } else {
+            Self::Merge
+        }
     }
-    let mut history = database.commit().history.clone();
-    let source = history.adopt(theirs).vv;
-    history.can_serve(&source) || database.check_scannable().is_err()
+}
+
+/// Returns the source's history with local origin indexes. Fails if this instance must not take its state.
+fn adopt(
+    database: &Database,
+    mode: Mode,
+    theirs: &History,
+    map: &OriginMap,
+) -> Result<History, StoreError> {
+    let commit = database.commit();
+    let mut here = commit.history.clone();
+    let known = here.origins.len();
+    if known < map.len() {
+        return Err(ResyncError::Protocol("unannounced origins").into());
+    }
+    here.check_not_closed(commit.own(), |origin| theirs.ends.contains_key(origin))?;
+    let adopted = here.adopt(theirs);
+    if here.origins.len() > known {
+        return Err(ResyncError::Protocol("a history with unannounced origins").into());
+    }
+    if mode != Mode::Replace && !here.may_take(&adopted.vv) {
+        return Err(ResyncError::HolesNotFilled.into());
+    }
+    Ok(adopted)
 }
 
 impl FullResync {
@@ -111,80 +116,25 @@ impl FullResync {
             Mode::Merge if needs_refill(database, theirs) => Mode::Refill,
             mode => mode,
         };
-        if database.resyncing.swap(true, Ordering::AcqRel) {
-            return Err(ResyncError::InProgress.into());
-        }
-        database.pin.store(Lsn::ZERO, Ordering::Release);
-        let begun = Self::prepare(database, mode, theirs, map, bytes);
-        if begun.is_err() {
-            database.pin.store(Lsn::MAX, Ordering::Release);
-            database.resyncing.store(false, Ordering::Release);
-        }
-        begun
-    }
-
-    fn prepare(
-        database: &Arc<Database>,
-        mode: Mode,
-        theirs: &History,
-        map: &OriginMap,
-        bytes: u64,
-    ) -> Result<Self, StoreError> {
-        let (floor, head, is_ahead) = {
-            let commit = database.commit();
-            let mut floor = commit.history.clone();
-            if floor.origins.len() < map.len() {
-                return Err(ResyncError::Protocol("unannounced origins").into());
-            }
-            let known = floor.origins.len();
-            floor.check_not_closed(commit.own(), |origin| theirs.ends.contains_key(origin))?;
-            let adopted = floor.adopt(theirs);
-            if floor.origins.len() > known {
-                return Err(ResyncError::Protocol("a history with unannounced origins").into());
-            }
-            let is_ahead = !floor.vv.within(&adopted.vv);
-            match mode {
-                Mode::Merge | Mode::Refill if !floor.may_take(&adopted.vv) => {
-                    return Err(ResyncError::HolesNotFilled.into());
-                }
-                Mode::Merge => floor.join_state(theirs),
-                Mode::Refill => {
-                    floor = adopted;
-                    floor.lost.extend(&commit.history.lost);
-                }
-                Mode::Replace => floor = adopted,
-            }
-            (floor, commit.head(), is_ahead)
-        };
-        let lsn = if mode == Mode::Refill && is_ahead {
-            let needed = database.needed_from(&floor.vv);
-            needed.ok_or(ResyncError::SourceLacksRecords)?
-        } else {
-            head
-        };
-        database.pin.store(lsn, Ordering::Release);
-        database.flush(head)?;
-        let own = LogReader::open(Arc::clone(&database.log), lsn).map_err(ResyncError::ReadLog)?;
+        let claim = Claim::take(database)?;
+        let adopted = adopt(database, mode, theirs, map)?;
         let bookmark = Bookmark::new(map.vector(theirs.vv.rows())?);
-        let tree = room::new_tree(database, mode, bytes)?;
-        let ingest =
-            Ingest::begin(database, &tree, mode).inspect_err(|_| tree.delete_when_unused())?;
+        let target = if mode == Mode::Merge {
+            Target::Merge(Box::new(Merge::begin(database, &adopted, bytes)?))
+        } else {
+            Target::Rebuild(Box::new(Rebuild::begin(database, mode, adopted, bytes)?))
+        };
         Ok(Self {
             database: Arc::clone(database),
             mode,
-            tree,
-            is_named: false,
-            scanned: VersionVector::new(),
-            stage: Stage::Scan(ingest, Box::new(floor)),
-            comparison: Comparison::default(),
+            target,
+            comparison: Comparison::new(mode, None),
             bookmark: Some(bookmark),
-            spool: Spool::new(Arc::clone(&database.disk), &database.directory),
             expected_bytes: bytes,
             chunk_bytes: 0,
-            own,
-            backlog_end: Lsn::ZERO,
-            prelude_end: Lsn::ZERO,
+            scanned: VersionVector::new(),
             map: Arc::new(map.clone()),
+            _claim: claim,
         })
     }
 
@@ -221,16 +171,8 @@ impl FullResync {
     pub fn resume(&mut self, map: &OriginMap) {
         let bookmark = self.bookmark.as_ref();
         let part_end = bookmark.and_then(|it| it.remainder.from.clone());
-        self.comparison = Comparison::after(part_end);
+        self.comparison = Comparison::new(self.mode, part_end);
         self.map = Arc::new(map.clone());
-        self.learn(map);
-        if self.mode == Mode::Merge {
-            self.prelude_end = self.database.commit().head();
-        }
-    }
-
-    fn has_prelude(&self) -> bool {
-        self.own.lsn() < self.prelude_end
     }
 
     /// Updates the origin map after the source has announced more origins.
@@ -238,14 +180,41 @@ impl FullResync {
         if map.len() != self.map.len() {
             self.map = Arc::new(map.clone());
         }
-        if let Stage::Records(side) = &mut self.stage {
+        if let Target::Rebuild(rebuild) = &mut self.target
+            && let Ok(side) = rebuild.side()
+        {
             side.learn(&self.database.commit().history.origins);
+        }
+    }
+
+    /// Makes a merge write its steps to the log, so that replicas repeat it. Must directly follow
+    /// [`begin`](Self::begin). Does nothing unless this is a merge by an intact writer.
+    pub fn include_replicas(&mut self, now: Option<Stamp>) {
+        if let Target::Merge(merge) = &mut self.target {
+            merge.include_replicas(now.unwrap_or_default());
+        }
+    }
+
+    /// Writes the steps so far to the log, if replicas are included. Returns whether the log has grown since the last
+    /// call. Without a time, a step gets the timestamp after the last one.
+    pub fn log_steps(&mut self, now: Option<Stamp>) -> Result<bool, StoreError> {
+        match &mut self.target {
+            Target::Merge(merge) => merge.log_steps(now),
+            Target::Rebuild(_) => Ok(false),
+        }
+    }
+
+    /// Returns the record from which on replicas can prepare the switch, once it is in the log.
+    pub fn end_of_logged_scan(&self) -> Option<Dot> {
+        match &self.target {
+            Target::Merge(merge) => merge.end_of_logged_scan(),
+            Target::Rebuild(_) => None,
         }
     }
 
     /// Takes the outline of a later chunk, and returns the request for [`Offer::answer`](super::Offer::answer).
     pub fn compare(&mut self, outline: &[u8]) -> Result<Vec<u8>, StoreError> {
-        if !matches!(self.stage, Stage::Scan(..)) {
+        if self.is_scanned() {
             return Err(ResyncError::Protocol("an outline after the scan").into());
         }
         self.comparison.compare(&self.database, &self.map, outline)
@@ -256,194 +225,137 @@ impl FullResync {
         self.chunk_bytes
     }
 
-    /// Queues the next chunk, which has the source's origin indexes. `received` has its objects, or the answer to a
-    /// request. Blocks while the queue is full.
+    /// Takes the next chunk, which has the source's origin indexes. `received` has its objects, or the answer to a
+    /// request. May block.
     pub fn chunk(&mut self, chunk: Chunk, received: Vec<u8>) -> Result<(), StoreError> {
-        let Stage::Scan(ingest, _) = &self.stage else {
+        if self.is_scanned() {
             return Err(ResyncError::Protocol("a chunk after the scan").into());
-        };
-        let packed = self.comparison.complete(received)?;
+        }
+        let completed = self.comparison.complete(received)?;
+        let packed = &completed.packed;
         self.chunk_bytes += packed.len() as u64;
         let vv = self.map.vector(chunk.vv.rows())?;
         self.scanned.join(&vv);
         let bookmark = self.bookmark.take();
-        self.bookmark = bookmark.and_then(|it| it.after_chunk(chunk.last, &vv, &packed, &self.map));
-        if ingest.chunk(chunk, packed, Arc::clone(&self.map)) {
-            return Ok(());
+        self.bookmark = bookmark.and_then(|it| it.after_chunk(chunk.last, &vv, packed, &self.map));
+        match &mut self.target {
+            Target::Merge(merge) => merge.chunk(&chunk, &completed, &self.map),
+            Target::Rebuild(rebuild) => rebuild.chunk(chunk, completed.packed, &self.map),
         }
-        self.end_scan()
     }
 
-    /// Waits until all queued chunks are merged. Without this, merging runs concurrently with the caller.
+    /// Waits until all chunks are stored. Without this, that may run concurrently with the caller.
     pub fn settle(&self) {
-        if let Stage::Scan(ingest, _) = &self.stage {
-            ingest.settle();
+        if let Target::Rebuild(rebuild) = &self.target {
+            rebuild.settle();
         }
     }
 
     /// Completes the scan. Records can be applied from now on.
     pub fn end_scan(&mut self) -> Result<(), StoreError> {
-        let Stage::Scan(ingest, floor) = std::mem::replace(&mut self.stage, Stage::Ended) else {
-            return Err(ResyncError::Protocol("the scan ended twice").into());
-        };
-        let mut side = ingest.end()?;
-        if self.mode == Mode::Merge {
-            self.scanned.join(&self.database.commit().history.vv);
-        }
-        side.begin(*floor, std::mem::take(&mut self.scanned));
-        side.learn(&self.database.commit().history.origins);
-        self.stage = Stage::Records(Box::new(side));
-        self.add_local_log_to_backlog();
-        Ok(())
-    }
-
-    fn add_local_log_to_backlog(&mut self) {
-        if self.mode != Mode::Replace {
-            self.backlog_end = self.database.log.written();
+        let scanned = std::mem::take(&mut self.scanned);
+        match &mut self.target {
+            Target::Merge(merge) => merge.end_scan(&scanned),
+            Target::Rebuild(rebuild) => rebuild.end_scan(scanned),
         }
     }
 
     /// Whether the scan is complete.
     pub fn is_scanned(&self) -> bool {
-        matches!(self.stage, Stage::Records(_))
-    }
-
-    pub(super) fn side(&mut self) -> Result<&mut Side, StoreError> {
-        match &mut self.stage {
-            Stage::Records(side) => Ok(side),
-            _ => Err(ResyncError::Protocol("records before the scan is complete").into()),
+        match &self.target {
+            Target::Merge(merge) => merge.is_scanned(),
+            Target::Rebuild(rebuild) => rebuild.is_scanned(),
         }
     }
 
-    pub(super) fn take_side(&mut self) -> Result<Box<Side>, StoreError> {
-        match std::mem::replace(&mut self.stage, Stage::Ended) {
-            Stage::Records(side) => Ok(side),
-            _ => Err(ResyncError::Protocol("switch before the scan is complete").into()),
-        }
-    }
-
-    pub(super) fn put_back(&mut self, side: Box<Side>) {
-        self.stage = Stage::Records(side);
-    }
-
-    /// Takes a record of the source's log. It waits in the spool during the scan, or if earlier ones do.
+    /// Takes a record of the source's log.
     pub fn record(&mut self, record: &[u8]) -> Result<(), StoreError> {
         let (header, effects) = RecordHeader::decode(record)?;
         let header = self.map.header(header)?;
         if let Some(bookmark) = &mut self.bookmark {
             bookmark.pass_record(header.origin, header.sequence);
         }
-        if self.is_scanned() && self.spool.is_empty() && !self.has_prelude() {
-            return self.apply(&header, effects, record.len());
+        match &mut self.target {
+            Target::Merge(merge) => merge.record(&header, effects),
+            Target::Rebuild(rebuild) => rebuild.record(&header, effects),
         }
-        let mut translated = Vec::with_capacity(record.len());
-        header.encode(&mut translated);
-        translated.extend_from_slice(effects);
-        let pushed = self.spool.push(&translated);
-        pushed.map_err(StoreError::io("store the records of a full resync"))
-    }
-
-    fn apply(
-        &mut self,
-        header: &RecordHeader,
-        effects: &[u8],
-        bytes: usize,
-    ) -> Result<(), StoreError> {
-        let database = Arc::clone(&self.database);
-        let side = self.side()?;
-        side.record(&database, header, effects)?;
-        side.bound_memory(&database, bytes)
     }
 
     /// Whether the source may send more records. They must leave room for the rest of the scan, and for their own rows.
     pub fn has_room_for_records(&self) -> bool {
-        let spooled = self.spool.disk_bytes();
-        if spooled == 0 || self.is_scanned() {
-            return true;
+        match &self.target {
+            Target::Merge(merge) => merge.has_room_for_records(),
+            Target::Rebuild(rebuild) => rebuild.has_room_for_records(self.expected_bytes),
         }
-        let unscanned = self.expected_bytes.saturating_sub(self.tree.disk_bytes());
-        room::check(&self.database, spooled.saturating_add(unscanned)).is_ok()
     }
 
-    /// Whether [`apply_backlog`](Self::apply_backlog) has work.
+    /// Whether [`apply_backlog`](Self::apply_backlog) has work. Local writes add to it only after
+    /// [`is_near_end`](Self::is_near_end), so it ends.
     pub fn has_backlog(&self) -> bool {
-        let has_local_log = self.has_prelude() || self.own.lsn() < self.backlog_end;
-        self.is_scanned() && (has_local_log || !self.spool.is_empty())
+        match &self.target {
+            Target::Merge(merge) => merge.has_backlog(),
+            Target::Rebuild(rebuild) => rebuild.has_backlog(),
+        }
     }
 
-    /// Applies at least this many bytes of the backlog, or all of it: the prelude, the spool, then the local log.
-    pub fn apply_backlog(&mut self, mut bytes: usize) -> Result<(), StoreError> {
-        while bytes > 0 && self.has_backlog() {
-            if self.has_prelude() || self.spool.is_empty() {
-                let stop = self.own.lsn().saturating_add(bytes as u64);
-                let replayed = self.replay_step(stop)?;
-                if replayed == 0 {
-                    break;
-                }
-                bytes = bytes.saturating_sub(replayed as usize);
-                continue;
-            }
-            let block = self.spool.pop();
-            let block = block.map_err(StoreError::io("read the records of a full resync"))?;
-            let mut records = Reader::new(&block);
-            while !records.is_empty() {
-                let record = records.prefixed("spooled record")?;
-                let (header, effects) = RecordHeader::decode(record)?;
-                self.apply(&header, effects, record.len())?;
-            }
-            bytes = bytes.saturating_sub(block.len());
-            self.add_local_log_to_backlog();
+    /// Applies at least this many bytes of the backlog, or all of it.
+    pub fn apply_backlog(&mut self, bytes: usize) -> Result<(), StoreError> {
+        match &mut self.target {
+            Target::Merge(merge) => merge.apply_backlog(bytes),
+            Target::Rebuild(rebuild) => rebuild.apply_backlog(bytes),
         }
-        Ok(())
+    }
+
+    /// Whether so few local writes are left to replay that clients can wait for them. If not, they become the backlog.
+    pub fn is_near_end(&mut self) -> bool {
+        match &mut self.target {
+            Target::Merge(merge) => merge.is_near_end(),
+            Target::Rebuild(rebuild) => rebuild.is_near_end(),
+        }
     }
 
     /// Whether the new state has all records that have arrived, and covers `vv`, which has local origin indexes. Unless
-    /// the state is replaced, this first replays the local log to its end.
+    /// the state is replaced, this first replays the local log to its end. A merge also applies its backlog.
     pub fn holds(&mut self, vv: &VersionVector) -> Result<bool, StoreError> {
-        if !self.is_scanned() || !self.spool.is_empty() {
-            return Ok(false);
+        match &mut self.target {
+            Target::Merge(merge) => merge.holds(vv),
+            Target::Rebuild(rebuild) => rebuild.holds(vv),
         }
-        if self.mode != Mode::Replace {
-            self.replay_step(Lsn::MAX)?;
+    }
+
+    /// Switches to the new state. The caller has checked that it [`holds`](Self::holds) everything that the source
+    /// scanned. For [`Mode::Replace`], the database must not be a writer.
+    ///
+    /// Returns the duration of the switch. After an error, the database keeps its old state.
+    pub fn switch(mut self) -> Result<Duration, StoreError> {
+        let begun = Instant::now();
+        match &mut self.target {
+            Target::Merge(merge) => merge.switch()?,
+            Target::Rebuild(rebuild) => rebuild.switch()?,
         }
-        Ok(vv.within(&self.side()?.history.vv))
+        self.database.announce_numbering();
+        Ok(begun.elapsed())
     }
 
-    fn replay_step(&mut self, stop: Lsn) -> Result<u64, StoreError> {
-        let mut side = self.take_side()?;
-        let replayed = self.replay_until(&mut side, stop);
-        self.put_back(side);
-        replayed
+    /// Returns the new state, once the scan is complete.
+    #[cfg(test)]
+    pub(super) fn side(&mut self) -> Result<&mut super::side::Side, StoreError> {
+        match &mut self.target {
+            Target::Merge(merge) => merge.side(),
+            Target::Rebuild(rebuild) => rebuild.side(),
+        }
     }
 
-    /// Writes the local log, and replays it to its end. Returns the number of bytes replayed.
-    pub(super) fn replay_local_log(&mut self, side: &mut Side) -> Result<u64, StoreError> {
-        self.replay_until(side, Lsn::MAX)
-    }
-
-    /// Like [`replay_local_log`](Self::replay_local_log), but leaves the entries that begin at or after `stop`.
-    fn replay_until(&mut self, side: &mut Side, stop: Lsn) -> Result<u64, StoreError> {
-        self.database.flush_all()?;
-        let limit = self.database.log.written();
-        let from = self.own.lsn();
-        while self.own.lsn() < stop
-            && let Some(entry) = self.own.next(limit).map_err(ResyncError::ReadLog)?
-        {
-            if entry.class != Class::Record {
-                continue;
+    /// Returns the new tree. A merge has it only after the scan, and writes its objects to it first.
+    #[cfg(test)]
+    pub(super) fn tree(&mut self) -> Arc<crate::tree::Tree> {
+        match &mut self.target {
+            Target::Merge(merge) => {
+                let side = merge.side().expect("the scan is complete");
+                side.write_dirty(&self.database).expect("writes");
+                side.cells.tree()
             }
-            let (header, effects) = RecordHeader::decode(entry.payload)?;
-            if side.history.origins.origin(header.origin).is_none()
-                || header
-                    .gains
-                    .iter()
-                    .any(|(o, _)| side.history.origins.origin(*o).is_none())
-            {
-                side.learn(&self.database.commit().history.origins);
-            }
-            side.record(&self.database, &header, effects)?;
-            side.bound_memory(&self.database, entry.payload.len())?;
+            Target::Rebuild(rebuild) => Arc::clone(&rebuild.tree),
         }
-        Ok(self.own.lsn() - from)
     }
 }

@@ -35,6 +35,8 @@ const BUCKETS_PER_OBJECT_MAX: usize = 8;
 /// The size of buckets minimises the traffic if one key in this many differs.
 const KEYS_PER_DIFFERENCE: usize = 1_000;
 
+/// The position of each bucket among packed objects.
+pub(super) type Places = Vec<Range<usize>>;
 type Digest = u128;
 type ShortDigest = [u8; 2];
 
@@ -54,15 +56,21 @@ fn combine(digests: impl Iterator<Item = Digest>) -> [u8; 16] {
     hasher.finish128().as_u128().to_le_bytes()
 }
 
-/// Returns the position of each bucket among packed objects, whose hashes are in `first..=last`.
-fn split(packed: &[u8], first: u64, last: u64, count: usize) -> Vec<Range<usize>> {
+/// Returns the function from a hash in `first..=last` to the index of its bucket.
+fn bucket_of(first: u64, last: u64, count: usize) -> impl Fn(u64) -> usize {
     let width = (last - first) / count as u64 + 1;
+    move |hash| ((hash - first) / width) as usize
+}
+
+/// Returns the position of each bucket among packed objects, whose hashes are in `first..=last`.
+fn split(packed: &[u8], first: u64, last: u64, count: usize) -> Places {
+    let bucket_of = bucket_of(first, last, count);
     let mut buckets = vec![0..0; count];
     let mut objects = PackedObjects::new(packed);
     let mut start = 0;
     while let Some((key, _)) = objects.next_object().expect("they were packed here") {
         let end = packed.len() - objects.unread_bytes();
-        let bucket = &mut buckets[((hash_key(key) - first) / width) as usize];
+        let bucket = &mut buckets[bucket_of(hash_key(key))];
         *bucket = start - bucket.len()..end;
         start = end;
     }
@@ -182,6 +190,11 @@ impl<'a> Outline<'a> {
             digests,
         })
     }
+
+    /// Returns the index of the bucket of a hash in its range.
+    pub(super) fn bucket_of(&self, hash: u64) -> usize {
+        bucket_of(self.first, self.last, self.digests.len())(hash)
+    }
 }
 
 /// The buckets of a chunk that the receiver has found among its own objects.
@@ -208,6 +221,16 @@ impl Found {
         }
     }
 
+    /// Returns for each bucket whether it was found.
+    pub(super) fn matches(&self) -> Vec<bool> {
+        self.0.iter().map(Option::is_some).collect()
+    }
+
+    /// Drops the match of a bucket.
+    pub(super) fn forget(&mut self, bucket: usize) {
+        self.0[bucket] = None;
+    }
+
     pub(super) fn request(&self) -> Vec<u8> {
         let digests = self.0.iter().flatten().map(|(_, digest)| *digest);
         let mut request = combine(digests).to_vec();
@@ -218,24 +241,31 @@ impl Found {
         request
     }
 
-    /// Returns the packed objects of the source's chunk.
-    pub(super) fn complete(self, mut answer: Vec<u8>) -> Result<Vec<u8>, DecodeError> {
+    /// Returns the packed objects of the source's chunk. If the source has confirmed the matches, it also returns the
+    /// position of each bucket among them.
+    pub(super) fn complete(
+        self,
+        mut answer: Vec<u8>,
+    ) -> Result<(Vec<u8>, Option<Places>), DecodeError> {
         let form = answer.pop();
         if form == Some(WHOLE) {
-            return Ok(answer);
+            return Ok((answer, None));
         }
         let mut reader = Reader::new(&answer);
         let mut packed = Vec::new();
+        let mut places = Vec::with_capacity(self.0.len());
         for slot in self.0 {
+            let start = packed.len();
             match slot {
                 Some((bucket, _)) => packed.extend_from_slice(&bucket),
                 None => packed.extend_from_slice(reader.prefixed("wanted bucket")?),
             }
+            places.push(start..packed.len());
         }
         if form != Some(WANTED) || !reader.is_empty() {
             return Err(reader.error("end of the wanted buckets"));
         }
-        Ok(packed)
+        Ok((packed, Some(places)))
     }
 }
 
@@ -266,7 +296,7 @@ mod tests {
             found.add(&outline, &packed_with(value));
         }
         let (_, answer) = offer().answer(&found.request());
-        assert_eq!(found.complete(answer), Ok(packed_with(0)));
+        assert_eq!(found.complete(answer), Ok((packed_with(0), None)));
     }
 
     #[test]
@@ -279,7 +309,7 @@ mod tests {
         let request = nothing().request();
         for length in 0..=request.len() {
             let (_, answer) = offer().answer(&request[..length]);
-            assert_eq!(nothing().complete(answer), Ok(packed_with(0)));
+            assert_eq!(nothing().complete(answer), Ok((packed_with(0), None)));
         }
         for answer in [&[][..], &[WANTED], &[0, 0, WANTED], &[0, 7]] {
             assert!(nothing().complete(answer.to_vec()).is_err(), "{answer:?}");

@@ -6,6 +6,9 @@ use crate::hash::hash_key;
 use crate::tree::ReadScope;
 use tandem_merge::{Object, PartEnd, VersionVector};
 
+/// Bytes of local objects or elements that are copied at a time.
+pub(super) const PART_BYTES: usize = if cfg!(test) { 300 } else { 256 << 10 };
+
 /// A range of elements: start exclusive, end inclusive. `None` is unbounded.
 pub(super) type PartRange<'a> = (Option<&'a PartEnd>, Option<&'a PartEnd>);
 

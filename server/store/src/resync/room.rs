@@ -6,7 +6,6 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::Mode;
 use crate::database::Database;
 use crate::disk::Space;
 use crate::error::{ResyncError, StoreError};
@@ -20,30 +19,10 @@ const SHARED_RUNS_MAX: u64 = 48;
 const CAUTIOUS_TIME: Duration = Duration::from_hours(1);
 
 /// Returns the tree for a state of about `bytes`. Fails if that clearly does not fit.
-pub(super) fn new_tree(
-    database: &Database,
-    mode: Mode,
-    bytes: u64,
-) -> Result<Arc<Tree>, StoreError> {
-    let base = choose_base(database, mode, bytes);
+pub(super) fn new_tree(database: &Database, bytes: u64) -> Result<Arc<Tree>, StoreError> {
+    let base = choose_base(database, bytes);
     let shared_bytes = base.as_ref().map_or(0, |it| it.shareable_bytes());
-    let outgrown_at = *database.outgrown_at.lock();
-    let needed = if outgrown_at.is_some_and(|at| at.elapsed() < CAUTIOUS_TIME) {
-        let own_bytes = if mode == Mode::Merge {
-            database.state_bytes()
-        } else {
-            0
-        };
-        bytes.saturating_add(own_bytes)
-    } else {
-        // The size of the source includes its garbage, its stubs and its indexes.
-        bytes.saturating_sub(shared_bytes + shared_bytes / 2)
-    };
-    let releasable = database.remnant_bytes().saturating_sub(shared_bytes);
-    // An empty state only frees space.
-    if bytes > 0 {
-        check(database, needed.saturating_sub(releasable))?;
-    }
+    let needed = check_start(database, bytes, shared_bytes)?;
     let tree = database.fresh_tree();
     let mut prepared = tree.mark_as_remnant();
     if let Some(base) = base {
@@ -56,8 +35,30 @@ pub(super) fn new_tree(
     Ok(tree)
 }
 
+/// Fails if a state of about `bytes` clearly does not fit beside the `shared_bytes` that it may have in common with
+/// existing tables. Returns the least room that it needs.
+pub(super) fn check_start(
+    database: &Database,
+    bytes: u64,
+    shared_bytes: u64,
+) -> Result<u64, StoreError> {
+    let outgrown_at = *database.outgrown_at.lock();
+    let needed = if outgrown_at.is_some_and(|at| at.elapsed() < CAUTIOUS_TIME) {
+        bytes
+    } else {
+        // The size of the source includes its garbage, its stubs and its indexes.
+        bytes.saturating_sub(shared_bytes + shared_bytes / 2)
+    };
+    let releasable = database.remnant_bytes().saturating_sub(shared_bytes);
+    // An empty state only frees space.
+    if bytes > 0 {
+        check(database, needed.saturating_sub(releasable))?;
+    }
+    Ok(needed)
+}
+
 /// Returns the tree whose tables are worth sharing.
-fn choose_base(database: &Database, mode: Mode, bytes: u64) -> Option<Arc<Tree>> {
+fn choose_base(database: &Database, bytes: u64) -> Option<Arc<Tree>> {
     let own = database.cells.tree();
     let base = match database.remnant() {
         // The last attempt could not read a table, although it drops those with a wrong checksum.
@@ -65,7 +66,7 @@ fn choose_base(database: &Database, mode: Mode, bytes: u64) -> Option<Arc<Tree>>
         Some(remnant) if remnant.shareable_bytes() >= own.shareable_bytes() / 2 => remnant,
         _ => own,
     };
-    let is_useful = mode == Mode::Merge || base.shareable_bytes() / OVERSIZE_FACTOR < bytes;
+    let is_useful = base.shareable_bytes() / OVERSIZE_FACTOR < bytes;
     is_useful.then_some(base)
 }
 
@@ -75,12 +76,16 @@ pub(super) fn check_growth(
     tree: &Tree,
     bytes: usize,
 ) -> Result<(), StoreError> {
+    check_more(database, bytes).inspect_err(|_| tree.delete_when_unused())
+}
+
+/// Checks that a full resync can add this many bytes. If not, it has to give up its files.
+pub(super) fn check_more(database: &Database, bytes: usize) -> Result<(), StoreError> {
     if bytes == 0 {
         return Ok(());
     }
     check(database, bytes as u64).inspect_err(|_| {
         *database.outgrown_at.lock() = Some(Instant::now());
-        tree.delete_when_unused();
         drop(database.release_remnant());
     })
 }

@@ -82,6 +82,13 @@ impl Side {
         self.cells.set_origins_unshared(&origins);
     }
 
+    /// Adds the history of a source, once its objects are merged. None of them is newer than `scanned`.
+    pub(super) fn join_history(&mut self, theirs: &History, scanned: &VersionVector) {
+        self.history.join_state(theirs);
+        self.scanned.join(scanned);
+        self.share_origins();
+    }
+
     /// Applies a record with the database's origin indexes, unless it is held already.
     pub(super) fn record(
         &mut self,
@@ -89,6 +96,11 @@ impl Side {
         header: &RecordHeader,
         effects: &[u8],
     ) -> Result<(), StoreError> {
+        let known = self.history.origins.len();
+        let mut origins = header.gains.iter().map(|(origin, _)| origin);
+        if header.origin.at() >= known || origins.any(|it| it.at() >= known) {
+            self.learn(&database.commit().history.origins);
+        }
         // Local records are replayed like those of any other origin, so no origin counts as local.
         if self.history.admit(header, None)? == Admission::Skip {
             return Ok(());
@@ -143,12 +155,8 @@ impl Side {
         let max = database.options.side_bytes;
         let (mut bytes, mut unsaved) = self.cells.memory();
         if unsaved.is_worth_writing(max, self.logged) {
-            if !self.is_named {
-                room::check_growth(database, &self.cells.tree(), unsaved.dirty)?;
-            }
-            self.write_dirty(database)?;
+            self.save(database)?;
             unsaved.dirty = 0;
-            room::compact(database, &self.cells.tree())?;
         }
         let wanted = bytes.saturating_sub(unsaved.dirty + max);
         if wanted > 0 {
@@ -159,6 +167,15 @@ impl Side {
         }
         database.side_bytes.store(bytes, Ordering::Relaxed);
         Ok(())
+    }
+
+    /// Writes the dirty objects if they fit on the volume, and compacts the tree if that is due.
+    pub(super) fn save(&mut self, database: &Database) -> Result<(), StoreError> {
+        if !self.is_named {
+            room::check_growth(database, &self.cells.tree(), self.cells.memory().1.dirty)?;
+        }
+        self.write_dirty(database)?;
+        room::compact(database, &self.cells.tree())
     }
 
     /// Writes all dirty objects to the tree.

@@ -1,4 +1,4 @@
-//! A queue of the source's records, which arrive during the scan and can be applied only after it.
+//! A queue of the source's records or objects, which arrive during the scan and can be applied only after it.
 //!
 //! ```text
 //! push ─▶ open block ─▶ file ─▶ file ─▶ pop        block = length u32 LE | crc32c u32 LE | records, each with its length
@@ -11,15 +11,19 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use tandem_merge::RecordHeader;
 use tandem_merge::codec::put_prefixed;
 
 use crate::disk::{Disk, DiskFile};
+use crate::error::StoreError;
 
 /// The name that a file has until it is open.
 const FILE_NAME: &str = "SPOOL";
 /// Size from which a block is written.
 const BLOCK_BYTES: usize = if cfg!(test) { 300 } else { 256 << 10 };
 const HEAD_BYTES: u64 = 8;
+/// Usual size of the header of a record.
+const HEADER_BYTES: usize = 32;
 /// A file ends at this size, or at this fraction of a larger spool, so that few files are open.
 const FILE_BYTES_MIN: u64 = 64 * BLOCK_BYTES as u64;
 const FILE_FRACTION: u64 = 8;
@@ -96,7 +100,29 @@ impl Spool {
         self.files.iter().map(|it| it.written).sum()
     }
 
-    pub(super) fn push(&mut self, record: &[u8]) -> io::Result<()> {
+    pub(super) fn push_record(
+        &mut self,
+        header: &RecordHeader,
+        effects: &[u8],
+    ) -> Result<(), StoreError> {
+        let mut record = Vec::with_capacity(effects.len() + HEADER_BYTES);
+        header.encode(&mut record);
+        record.extend_from_slice(effects);
+        self.push_item(&record)
+    }
+
+    pub(super) fn push_item(&mut self, item: &[u8]) -> Result<(), StoreError> {
+        self.push(item)
+            .map_err(StoreError::io("store the data of a full resync"))
+    }
+
+    /// Takes the oldest items, each prefixed with its length.
+    pub(super) fn pop_block(&mut self) -> Result<Vec<u8>, StoreError> {
+        self.pop()
+            .map_err(StoreError::io("read the data of a full resync"))
+    }
+
+    fn push(&mut self, record: &[u8]) -> io::Result<()> {
         put_prefixed(&mut self.open_block, record);
         if self.open_block.len() < BLOCK_BYTES {
             return Ok(());
@@ -110,8 +136,7 @@ impl Spool {
         file.append(&std::mem::take(&mut self.open_block))
     }
 
-    /// Takes the oldest records, each prefixed with its length.
-    pub(super) fn pop(&mut self) -> io::Result<Vec<u8>> {
+    fn pop(&mut self) -> io::Result<Vec<u8>> {
         let Some(file) = self.files.front_mut() else {
             return Ok(std::mem::take(&mut self.open_block));
         };

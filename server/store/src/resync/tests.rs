@@ -5,6 +5,7 @@ pub(crate) mod index;
 mod large;
 mod overruled;
 mod refill;
+mod repeated;
 mod resumed;
 mod shared_pages;
 mod spool;
@@ -399,16 +400,14 @@ fn the_log_that_a_resync_needs_is_purged_only_afterwards() {
         }
     };
     fill(&mut b);
-    let mut resync = Resync::begin(&a, &b, Mode::Merge);
+    let mut resync = Resync::scanned(&a, &b, Mode::Merge);
+    assert!(resync.is_ready());
     let pinned = b.database.pin.load(Ordering::Relaxed);
     fill(&mut b);
     checkpoint(&b.database);
     let (removed, _) = b.database.purge(Lsn::MAX, keep).expect("purges");
     assert!(removed > 0, "the log before the pin is purged");
     assert!(LogReader::open(Arc::clone(&b.database.log), pinned).is_ok());
-    while resync.scan(&b, 1 << 16) {
-        assert!(b.database.checkpoint().is_ok());
-    }
     fill(&mut b);
     resync.receiver.switch().expect("switches");
     fill(&mut b);

@@ -1,6 +1,6 @@
 //! Operations on large collections, whose leaves may be on disk.
 
-use super::{Stripe, begin_flush};
+use super::{Stripe, begin_flush, next_look_at};
 use crate::counts::Counts;
 use crate::due::Due;
 use crate::flags;
@@ -92,21 +92,43 @@ impl Stripe {
     /// Adds `part` to the resident object of its key with `join`, or inserts it if there is none.
     pub(crate) fn join(
         &mut self,
-        _: &ReadScope,
+        scope: &ReadScope,
         hash: u64,
         part: Object,
         join: fn(&mut Object, Object, &Origins),
     ) {
+        if self.bucket(hash, part.key()).is_none() {
+            return self.insert(hash, part);
+        }
+        let key = part.key().to_vec();
+        self.revise(scope, hash, &key, |object, origins| {
+            join(object, part, origins)
+        });
+    }
+
+    /// Changes the object of a key, which is in memory if it exists.
+    pub(crate) fn revise(
+        &mut self,
+        _: &ReadScope,
+        hash: u64,
+        key: &[u8],
+        change: impl FnOnce(&mut Object, &Origins),
+    ) {
         let origins = Arc::clone(&self.origins);
-        let Some(object) = self.get_mut(hash, part.key()) else {
-            self.insert(hash, part);
+        let Some(object) = self.get_mut(hash, key) else {
+            let mut object = Object::new(key);
+            change(&mut object, &origins);
+            if !object.is_void() {
+                self.insert(hash, object);
+            }
             return;
         };
         let (had, before, flags) = (Counts::of(object), object.heap_bytes(), object.flags());
         let former = (flags & flags::DIRTY == 0).then(|| Due::of(object.summary()));
-        join(object, part, &origins);
+        change(object, &origins);
         object.set_flags((flags & !flags::LOADED) | flags::DIRTY | flags::TOUCHED);
         let (has, after) = (Counts::of(object), object.heap_bytes());
+        let next = next_look_at(object);
         self.counts += has;
         self.counts -= had;
         self.bytes = self.bytes + after - before;
@@ -114,7 +136,6 @@ impl Stripe {
         if let Some(former) = former {
             self.slices.note_change(hash, former);
         }
-        // The part may bring expiries or dead contributions.
-        self.enter(0, hash);
+        self.enter(next, hash);
     }
 }

@@ -219,6 +219,18 @@ impl Files {
         opened.inspect_err(|_| drop(fs::remove_file(path)))
     }
 
+    /// Like [`link_table`](Self::link_table), but copies the table if the file system has no hard links.
+    pub(super) fn link_or_copy_table(&self, theirs: &Guide) -> Result<Arc<Guide>> {
+        self.link_table(theirs).or_else(|_| {
+            let id = theirs.table.id();
+            // An existing file might be a link, and writing to it would change the other tree.
+            let mut copy = fs::File::create_new(self.table_path(id))?;
+            io::copy(&mut fs::File::open(&*theirs.table.path)?, &mut copy)?;
+            copy.sync_all()?;
+            self.open_table(id, theirs.table.checksum())
+        })
+    }
+
     /// Makes those links durable.
     pub(super) fn sync_table_names(&self) -> io::Result<()> {
         RealDisk.sync_directory(&self.directory.join(TABLES))

@@ -100,10 +100,35 @@ impl Tree {
             }
             _ => {}
         }
+        self.note_shared(rows);
+        Ok(())
+    }
+
+    /// Fills an empty tree with all rows of `base`, so that it can take its place. No run may be added to `base`
+    /// meanwhile.
+    pub(crate) fn share_all_of(&self, base: &Self) -> Result<(), TreeError> {
+        assert!(self.is_empty(), "only a new tree shares tables");
+        let rows = self.created()?;
+        match (rows, base.rows.get()) {
+            (Rows::Files { files, .. }, Some(Rows::Files { files: theirs, .. })) => {
+                let linked = link_exactly(files, &theirs.version());
+                linked.map_err(|error| self.error("register tables of", error))?;
+            }
+            (Rows::Memory(tree), Some(Rows::Memory(theirs))) => {
+                let pairs = theirs.range(..).into_iter();
+                tree.ingest(pairs.map(|(key, row)| (key.to_vec(), Some(row))).collect());
+            }
+            _ => {}
+        }
+        self.note_shared(rows);
+        self.look_for_stubs(base.keeps_stubs());
+        Ok(())
+    }
+
+    fn note_shared(&self, rows: &Rows) {
         let has_rows = rows.last_key().is_some();
         self.empty.store(!has_rows, Ordering::Release);
         self.shares_tables.store(has_rows, Ordering::Release);
-        Ok(())
     }
 
     pub(crate) fn shares_tables(&self) -> bool {
@@ -194,4 +219,21 @@ fn link_all(files: &Files, base: &Version, with_pages: bool) -> io::Result<()> {
     }
     files.sync_table_names()?;
     files.commit(|_| Version::new(runs, Cursor::default()))
+}
+
+/// Gives a new tree the runs of `base`, and its progress in compaction.
+fn link_exactly(files: &Files, base: &Version) -> lsm_tree::Result<()> {
+    let mut guides = BTreeMap::new();
+    for guide in base.tables() {
+        guides.insert(guide.table.id(), files.link_or_copy_table(guide)?);
+    }
+    let mut runs = base.runs.clone();
+    for run in runs.iter_mut().rev() {
+        run.id = files.new_run();
+        for piece in &mut run.pieces {
+            piece.guide = Arc::clone(&guides[&piece.guide.table.id()]);
+        }
+    }
+    files.sync_table_names()?;
+    Ok(files.commit(|_| Version::new(runs, base.cursor.clone()))?)
 }

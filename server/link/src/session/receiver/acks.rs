@@ -5,11 +5,13 @@ use crate::message::{Ack, Message, Rows};
 use crate::reservations::Frontier;
 use crate::session::endpoint::Endpoint;
 use crate::session::origins::announce_origins;
+use crate::session::replicas::encode_report;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tandem_lock::{Mutex, order};
 use tandem_merge::VersionVector;
 use tandem_proto::StoredDatabase;
+use tandem_store::resync::{Preparation, RepeatedMerges};
 use tandem_store::{Database, Lsn};
 
 /// Longest interval between calls of [`Acks::tick`]. It is also called whenever a log has become
@@ -41,6 +43,8 @@ struct DatabaseAcks {
     is_filling: bool,
     /// Last report of what the local group holds durably.
     reported: Option<Frontier>,
+    /// Last report about the merge that this instance repeats.
+    preparation: Preparation,
 }
 
 /// Acknowledgements for all databases of a link. The applying thread and the timer share it.
@@ -50,6 +54,7 @@ pub struct Acks {
     last_sent_ms: Mutex<(u64, u64), order::LastAck>,
     /// Whether the source has a reservation for this receiver.
     has_reservation: bool,
+    merges: Arc<RepeatedMerges>,
 }
 
 impl std::fmt::Debug for Acks {
@@ -59,11 +64,12 @@ impl std::fmt::Debug for Acks {
 }
 
 impl Acks {
-    pub(super) fn new(has_reservation: bool, now: Now) -> Self {
+    pub(super) fn new(has_reservation: bool, merges: &Arc<RepeatedMerges>, now: Now) -> Self {
         Self {
             accounts: Mutex::default(),
             last_sent_ms: Mutex::new((now.uptime_ms, now.uptime_ms)),
             has_reservation,
+            merges: Arc::clone(merges),
         }
     }
 
@@ -78,6 +84,7 @@ impl Acks {
             pending: VecDeque::new(),
             is_filling,
             reported: None,
+            preparation: Preparation::Absent,
         };
         self.accounts.lock().insert(database.number, account);
     }
@@ -112,6 +119,7 @@ impl Acks {
         }
         account.pending.push_back((head, source_lsn, now.uptime_ms));
         account.settle();
+        account.report_merge(&self.merges, out);
         account.ack(rows, out);
     }
 
@@ -169,6 +177,9 @@ impl Acks {
     /// a ping. `is_writer` says whether this instance is the primary of its group.
     pub fn tick(&self, endpoint: &Endpoint, is_writer: bool, now: Now, out: &mut Vec<u8>) {
         self.durable(out);
+        for account in self.accounts.lock().values_mut() {
+            account.report_merge(&self.merges, out);
+        }
         let mut last_sent_ms = self.last_sent_ms.lock();
         if self.has_reservation && now.since(last_sent_ms.0) >= ACK_PERIOD_MS {
             last_sent_ms.0 = now.uptime_ms;
@@ -227,6 +238,14 @@ impl Acks {
 }
 
 impl DatabaseAcks {
+    /// Appends a report if the preparation of a merge has changed.
+    fn report_merge(&mut self, merges: &RepeatedMerges, out: &mut Vec<u8>) {
+        let preparation = merges.preparation(self.database.number);
+        if std::mem::replace(&mut self.preparation, preparation) != preparation {
+            encode_report(self.database.number, preparation, out);
+        }
+    }
+
     fn has_news(&self) -> bool {
         let durable = self.database.log.durable();
         let oldest = self.pending.front();

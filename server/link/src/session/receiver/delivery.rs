@@ -5,8 +5,10 @@ use super::incoming::Incoming;
 use crate::message::PackedRecords;
 use crate::session::host::{Host, PreviousKinds};
 use tandem_merge::Dot;
+use tandem_merge::record::has_merge_step;
 use tandem_proto::ServerId;
 use tandem_store::database::{Applied, Batch};
+use tandem_store::resync::RepeatedMerges;
 use tandem_store::{Lsn, StoreError};
 
 /// Size of records from which it pays to wake other threads.
@@ -16,6 +18,7 @@ pub const LARGE_BATCH_BYTES: usize = 32 << 10;
 pub(super) struct Delivery<'d> {
     pub(super) host: &'d dyn Host,
     pub(super) incoming: &'d Incoming,
+    pub(super) merges: &'d RepeatedMerges,
     /// The group of a replica in Async mode.
     pub(super) async_group: Option<ServerId>,
 }
@@ -27,6 +30,8 @@ pub(super) struct Delivered {
     pub(super) duplicates: u64,
     /// End of the last applied record in the local log.
     pub(super) end: Lsn,
+    /// Whether the database has switched to a state that the source has merged.
+    pub(super) has_merged: bool,
 }
 
 /// Iterates over the records before the first invalid one.
@@ -68,6 +73,11 @@ impl Delivery<'_> {
             let is_late = |group| incoming.reveals_late_writes(record, group);
             if self.async_group.is_some_and(is_late) {
                 return Err(ReceiveError::LateWrites);
+            }
+            if has_merge_step(record) {
+                done.has_merged |=
+                    self.merges
+                        .take_step(&incoming.database, record, &incoming.map)?;
             }
             if let Some(now) = time_as_writer {
                 database.keep_renewed(record, &incoming.map, now)?;

@@ -1,10 +1,11 @@
 //! The reasons why the session of a receiver ends.
 
-use crate::message::Refusal;
+use crate::message::{FullMode, Refusal};
 use crate::quorum::QuorumError;
 use std::io;
+use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
-use tandem_store::StoreError;
+use tandem_store::{ResyncError, StoreError};
 
 /// Reason why a session ends.
 #[derive(Debug, thiserror::Error)]
@@ -44,5 +45,23 @@ pub enum ReceiveError {
 impl ReceiveError {
     pub(super) fn role(error: &io::Error) -> Self {
         Self::Role(error.to_string())
+    }
+}
+
+impl ReceiveError {
+    /// Returns the full resync that gets a link of this kind past a record that has failed.
+    pub(super) fn remedy(&self, kind: LinkKind) -> Option<FullMode> {
+        match self {
+            Self::LateWrites => Some(FullMode::Replace),
+            Self::Store(StoreError::Resync(ResyncError::NotRepeated(_)))
+                if kind == LinkKind::Replica =>
+            {
+                Some(FullMode::Replace)
+            }
+            Self::Store(
+                StoreError::NeedsState | StoreError::Resync(ResyncError::NotRepeated(_)),
+            ) => Some(FullMode::Merge),
+            _ => None,
+        }
     }
 }

@@ -13,11 +13,13 @@
 
 use super::error::ReceiveError;
 use super::incoming::Resync;
-use super::reason::Reason;
+use super::reason::{Delay, Reason};
 use super::session::ReceiverSession;
 use crate::clock::Now;
 use crate::message::{FullMode, Message, PackedRecords};
 use crate::session::host::Host;
+use crate::session::replicas::may_switch;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::codec::Reader;
 use tandem_merge::record::peek;
@@ -40,6 +42,12 @@ fn begun(resync: &mut Resync) -> Result<&mut FullResync, ReceiveError> {
     resync.full.as_mut().ok_or(ReceiveError::Unexpected(
         "part of a full resync before its beginning",
     ))
+}
+
+/// Whether clients could notice a full resync of this database on the replicas.
+fn is_in_use(host: &dyn Host, database: &Database) -> bool {
+    let mut databases = host.store().selectable();
+    database.place().is_written() && databases.any(|it| it.cells.reported_counts().keys > 0)
 }
 
 impl ReceiverSession {
@@ -85,15 +93,22 @@ impl ReceiverSession {
         // A paused resync becomes the remnant with which this one begins.
         resync.offered = None;
         drop(self.endpoint.paused.take_if(number, |_| true));
+        self.endpoint.merges.cancel(number);
         let history = History::decode(&mut Reader::new(history)).map_err(StoreError::from)?;
         self.mark_unfinished_if_empty(host)?;
-        let kept = match mode {
-            FullMode::Merge => Mode::Merge,
-            FullMode::Replace | FullMode::Overwrite => Mode::Replace,
-        };
+        let has_replicas =
+            self.endpoint.reservations.has_replicas() || self.endpoint.quorum.leading().is_some();
         let incoming = self.incoming(number)?;
         let (database, map) = (&incoming.database, &incoming.map);
-        let full = FullResync::begin(database, kept, &history, map, bytes)?;
+        let kept = match mode {
+            FullMode::Merge if has_replicas && is_in_use(host, database) => Mode::Merge,
+            FullMode::Merge => Mode::cheapest_merge(database, &history, bytes),
+            FullMode::Replace | FullMode::Overwrite => Mode::Replace,
+        };
+        let mut full = FullResync::begin(database, kept, &history, map, bytes)?;
+        if has_replicas {
+            full.include_replicas(host.time_as_writer());
+        }
         if let Some(resync) = incoming.full_resync.as_deref_mut() {
             resync.full = Some(full);
         }
@@ -101,6 +116,7 @@ impl ReceiverSession {
         let vv = map.vector(history.vv.rows()).map_err(StoreError::from)?;
         incoming.source_holds(&vv);
         self.estimate.begin_scan(number, bytes, 0);
+        self.progress.has_begun_resync = true;
         self.update_status();
         Ok(())
     }
@@ -201,10 +217,46 @@ impl ReceiverSession {
         self.catch_up(host, number, packed.len(), now, out)
     }
 
-    pub(super) fn database_with_backlog(&self) -> Option<StoredDatabase> {
-        self.databases.iter().find_map(|(number, incoming)| {
-            let full = incoming.full_resync.as_ref()?.full.as_ref()?;
-            full.has_backlog().then_some(*number)
+    fn resyncs(&self) -> impl Iterator<Item = (StoredDatabase, &Resync)> {
+        let databases = self.databases.iter();
+        databases.filter_map(|(number, it)| Some((*number, it.full_resync.as_deref()?)))
+    }
+
+    fn database_with_backlog(&self) -> Option<StoredDatabase> {
+        let has_backlog = |it: &Resync| it.full.as_ref().is_some_and(FullResync::has_backlog);
+        self.resyncs()
+            .find(|(_, it)| has_backlog(it))
+            .map(|(number, _)| number)
+    }
+
+    fn waiting_databases(&self) -> impl Iterator<Item = StoredDatabase> {
+        let waiting = self.resyncs().filter(|(_, it)| it.waits_since_ms.is_some());
+        waiting.map(|(number, _)| number)
+    }
+
+    /// Whether [`work_off_backlog`](Self::work_off_backlog) has to be called while no message arrives.
+    pub fn has_backlog(&self) -> bool {
+        self.database_with_backlog().is_some()
+    }
+
+    /// Whether a merge waits for replicas, so that [`work_off_backlog`](Self::work_off_backlog) has to be called every
+    /// few milliseconds.
+    pub fn awaits_replicas(&self) -> bool {
+        self.waiting_databases().next().is_some()
+    }
+
+    /// Applies some of the data that has arrived during a scan, and switches if that is due. Otherwise like
+    /// [`message`](Self::message).
+    pub fn work_off_backlog(
+        &mut self,
+        host: &dyn Host,
+        now: Now,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ReceiveError> {
+        let mut numbers: BTreeSet<_> = self.waiting_databases().collect();
+        numbers.extend(self.database_with_backlog());
+        self.step(host, now, out, |session, out| {
+            (numbers.into_iter()).try_for_each(|number| session.catch_up(host, number, 0, now, out))
         })
     }
 
@@ -220,11 +272,13 @@ impl ReceiverSession {
         let resync = self.full_resync(number)?;
         let lsn = resync.lsn;
         let full = begun(resync)?;
+        let has_logged_steps = full.log_steps(host.time_as_writer())?;
         full.apply_backlog(added_bytes + BACKLOG_STEP_BYTES)?;
         let has_room = full.has_room_for_records();
         if full.is_scanned() {
             resync.moved_ms = now.uptime_ms;
         }
+        self.progress.has_logged_steps |= has_logged_steps;
         // Without an ack, the source's window closes, and the records wait in its log.
         if has_room {
             self.acks.taken(number, lsn, out);
@@ -244,6 +298,9 @@ impl ReceiverSession {
             return Ok(());
         }
         if resync.mode != FullMode::Overwrite {
+            if self.must_await_replicas(number, now)? {
+                return Ok(());
+            }
             return self.switch(host, number, now, out);
         }
         let mut numbers = Vec::new();
@@ -259,6 +316,24 @@ impl ReceiverSession {
             }
         }
         self.overwrite(host, &numbers, now, out)
+    }
+
+    /// Whether a merge that is complete here has to wait until the replicas have prepared it.
+    fn must_await_replicas(
+        &mut self,
+        number: StoredDatabase,
+        now: Now,
+    ) -> Result<bool, ReceiveError> {
+        let endpoint = Arc::clone(&self.endpoint);
+        let resync = self.full_resync(number)?;
+        let Some(end) = begun(resync)?.end_of_logged_scan() else {
+            return Ok(false);
+        };
+        let waited_ms = now.since(*resync.waits_since_ms.get_or_insert(now.uptime_ms));
+        let settled = endpoint
+            .replicas
+            .settled((number, end), |id, run| endpoint.view(id, run, number));
+        Ok(!may_switch(&endpoint.quorum, &settled, waited_ms))
     }
 
     /// Discards the local state and switches all databases. Meanwhile a flag on disk marks the instance as unfinished.
@@ -312,15 +387,17 @@ impl ReceiverSession {
 
     /// Describes the full resyncs for the status of the link.
     pub(super) fn full_resync_reason(&self) -> Reason {
-        let all = || {
-            self.databases
-                .values()
-                .filter_map(|one| one.full_resync.as_deref())
-        };
-        match all().count() {
-            0 => Reason::Text(String::new()),
-            count if all().all(|one| one.full.is_none()) => Reason::Queued(count),
-            count => Reason::Resyncing(count),
+        let all = || self.resyncs().map(|(_, resync)| resync);
+        let count = all().count();
+        let slows_writers = |it: &FullResync| it.database().catch_up_rate().is_some();
+        if count == 0 {
+            Reason::Text(String::new())
+        } else if all().all(|one| one.full.is_none()) {
+            Reason::Queued(count)
+        } else if all().filter_map(|it| it.full.as_ref()).any(slows_writers) {
+            Reason::Resyncing(count, Some(Delay::Writers))
+        } else {
+            Reason::Resyncing(count, self.awaits_replicas().then_some(Delay::Replicas))
         }
     }
 }

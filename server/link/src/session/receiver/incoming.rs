@@ -89,6 +89,8 @@ pub(super) struct Resync {
     pub(super) bytes: u64,
     /// LSN in the source's log after the last received record.
     pub(super) lsn: Lsn,
+    /// Uptime at which it first waited for replicas to prepare the switch.
+    pub(super) waits_since_ms: Option<u64>,
     begun: Now,
 }
 
@@ -105,6 +107,7 @@ impl Resync {
             goal: None,
             bytes: 0,
             lsn: Lsn::ZERO,
+            waits_since_ms: None,
             begun: now,
         }
     }
@@ -137,7 +140,9 @@ impl Resync {
     /// Whether the new state contains everything that the source had at the end of its scan.
     pub(super) fn is_ready(&mut self) -> Result<bool, StoreError> {
         match (&mut self.full, &self.goal) {
-            (Some(full), Some(goal)) if !full.has_backlog() => full.holds(goal),
+            (Some(full), Some(goal)) if !full.has_backlog() => {
+                Ok(full.is_near_end() && full.holds(goal)?)
+            }
             _ => Ok(false),
         }
     }

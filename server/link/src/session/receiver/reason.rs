@@ -10,7 +10,37 @@ pub enum Reason {
     /// A full resync of this number of databases waits for the source.
     Queued(usize),
     /// A full resync of this number of databases is running.
-    Resyncing(usize),
+    Resyncing(usize, Option<Delay>),
+}
+
+/// What keeps a full resync from ending.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Delay {
+    /// Local writes arrive faster than it can replay them.
+    Writers,
+    /// The replicas have not prepared it yet.
+    Replicas,
+    /// The source's log has not outlasted the earlier attempts.
+    Log {
+        /// Number of this attempt.
+        attempt: u64,
+    },
+}
+
+impl std::fmt::Display for Delay {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Writers => {
+                f.write_str("writers are slowed until the merge has caught up with them")
+            }
+            Self::Replicas => f.write_str("waiting for the replicas to prepare the merge"),
+            Self::Log { attempt } => write!(
+                f,
+                "attempt {attempt} in a row: the source's log has not lasted until this link caught up; if the \
+                 link is slower than the writes, set `max-site-lag` on the source"
+            ),
+        }
+    }
 }
 
 impl Reason {
@@ -19,12 +49,13 @@ impl Reason {
         match (self, transfer) {
             (Self::Text(text), _) => text.clone(),
             (Self::Queued(count), _) => format!("{} is queued at the source", resync_of(*count)),
-            (Self::Resyncing(count), Some(transfer)) => format!(
-                "{}: {transfer}; {} bytes received",
+            (Self::Resyncing(count, delay), Some(transfer)) => format!(
+                "{}: {transfer}; {} bytes received{}",
                 resync_of(*count),
-                transfer.received_bytes
+                transfer.received_bytes,
+                delay.map(|it| format!("; {it}")).unwrap_or_default()
             ),
-            (Self::Resyncing(_), None) => String::new(),
+            (Self::Resyncing(..), None) => String::new(),
         }
     }
 }

@@ -9,7 +9,9 @@ use super::reason::Reason;
 use super::voting::{self, Voting};
 use crate::clock::Now;
 use crate::earlier::Version;
-use crate::message::{Hello, Lead, Message, Refusal, Rows, Verdict, Welcome, WelcomeDatabase};
+use crate::message::{
+    FullMode, Hello, Lead, Message, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
+};
 use crate::session::endpoint::Endpoint;
 use crate::session::hearing::{LinkNumber, Stage};
 use crate::session::host::Host;
@@ -28,6 +30,7 @@ use tandem_store::{Lsn, StoreError};
 
 /// Changes since the last call of [`ReceiverSession::take_progress`].
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the events are independent")]
 pub struct Progress {
     /// Records applied.
     pub applied: u64,
@@ -41,8 +44,14 @@ pub struct Progress {
     pub switched: Vec<Switched>,
     /// Whether a commit point has moved.
     pub has_committed: bool,
-    /// Whether the next hello has to request [`FullMode::Replace`](crate::FullMode).
-    pub needs_replacement: bool,
+    /// Whether a full resync has started from the beginning.
+    pub has_begun_resync: bool,
+    /// Whether the local log has grown by the steps of a merge.
+    pub has_logged_steps: bool,
+    /// Whether a database has switched to a state that the source has merged.
+    pub has_repeated_merge: bool,
+    /// The full resync that the next hello has to request.
+    pub needed_resync: Option<FullMode>,
     /// New status of the link.
     pub status: Option<(LinkState, Reason)>,
     /// Progress of the full resyncs that run. It is set together with `status`.
@@ -53,6 +62,7 @@ pub struct Progress {
 /// complete.
 pub struct ReceiverSession {
     pub(super) endpoint: Arc<Endpoint>,
+    kind: LinkKind,
     source_id: InstanceId,
     source_run: u64,
     /// The group of a replica in Async mode.
@@ -104,12 +114,13 @@ impl ReceiverSession {
         let is_async_replica = hello.kind == LinkKind::Replica && voting.is_none();
         let mut session = Self {
             endpoint: Arc::clone(endpoint),
+            kind: hello.kind,
             source_run: welcome.run,
             async_group: is_async_replica.then_some(welcome.server_id),
             source_id: welcome.instance_id.clone(),
             databases: BTreeMap::new(),
             refused: BTreeMap::new(),
-            acks: Arc::new(Acks::new(has_reservation, now)),
+            acks: Arc::new(Acks::new(has_reservation, &endpoint.merges, now)),
             progress: Progress::default(),
             may_pause: true,
             estimate: Estimate::default(),
@@ -306,28 +317,8 @@ impl ReceiverSession {
         }
     }
 
-    /// Whether [`work_off_backlog`](Self::work_off_backlog) has to be called while no message arrives.
-    pub fn has_backlog(&self) -> bool {
-        self.database_with_backlog().is_some()
-    }
-
-    /// Applies some of the records that have arrived during a scan. Otherwise like [`message`](Self::message).
-    pub fn work_off_backlog(
-        &mut self,
-        host: &dyn Host,
-        now: Now,
-        out: &mut Vec<u8>,
-    ) -> Result<(), ReceiveError> {
-        let Some(number) = self.database_with_backlog() else {
-            return Ok(());
-        };
-        self.step(host, now, out, |session, out| {
-            session.catch_up(host, number, 0, now, out)
-        })
-    }
-
     /// Runs work that a promise of a later term would forbid, and then votes if that is due.
-    fn step(
+    pub(super) fn step(
         &mut self,
         host: &dyn Host,
         now: Now,
@@ -514,6 +505,7 @@ impl ReceiverSession {
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
         let async_group = self.async_group;
+        let merges = &Arc::clone(&self.endpoint.merges);
         let incoming = self.incoming(number)?;
         if incoming.full_resync.is_some() {
             return self.full_records(host, number, (lsn, packed), now, out);
@@ -522,11 +514,13 @@ impl ReceiverSession {
         let delivery = Delivery {
             host,
             incoming,
+            merges,
             async_group,
         };
         let mut delivered = Delivered::default();
         let outcome = delivery.run(packed, &mut delivered);
-        self.progress.needs_replacement |= matches!(outcome, Err(ReceiveError::LateWrites));
+        self.progress.needed_resync = outcome.as_ref().err().and_then(|it| it.remedy(self.kind));
+        self.progress.has_repeated_merge |= delivered.has_merged;
         self.progress.applied += delivered.applied;
         self.progress.duplicates += delivered.duplicates;
         self.progress.appended = Some(number);

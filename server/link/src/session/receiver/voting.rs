@@ -230,8 +230,9 @@ fn discard_tails(
     }
     let mut needs_resync = false;
     for (database, kept) in tails {
-        // A paused full resync would prevent the rewind.
+        // A paused full resync or a merge would prevent the rewind.
         drop(endpoint.paused.take_if(database.number, |_| true));
+        endpoint.merges.cancel(database.number);
         match database.rewind(&kept) {
             Ok(is_rewound) => needs_resync |= !is_rewound,
             Err(error) => {

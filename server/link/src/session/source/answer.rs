@@ -5,6 +5,7 @@ use crate::message::{
     FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, WelcomeDatabase,
 };
 use crate::session::handshake::{Held, Overlap, judge, shorten};
+use crate::session::replicas::repeats_merges;
 use crate::session::reservation_table::ReservationTable;
 use crate::session::state::state_of;
 use std::collections::BTreeMap;
@@ -99,7 +100,10 @@ pub fn answer_database(
     let (log_bytes, is_damaged) = (database.log.bytes(), database.damage().is_some());
     let commit = database.commit();
     let history = &commit.history;
-    let held = Held::new(&theirs.origins, &theirs.vv, &history.origins);
+    let mut held = Held::new(&theirs.origins, &theirs.vv, &history.origins);
+    if repeats_merges(hello) && !held.is_empty() {
+        held.vv = commit.with_logged_merges(&held.vv);
+    }
     let judged = |requested| judge(hello.kind, &held, requested, history, is_same_cluster);
     // The scan of a damaged tree would fail, so the receiver gets the log for as long as that is enough.
     let is_put_off = |mode: &FullMode| is_damaged && *mode == FullMode::Replace && !held.is_empty();

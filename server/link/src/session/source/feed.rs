@@ -16,7 +16,7 @@ use crate::session::endpoint::{Endpoint, Permit, count};
 use crate::session::origins::announce_origins;
 use crate::session::view::{SharedView, View};
 use std::sync::Arc;
-use tandem_merge::record::peek;
+use tandem_merge::record::{peek, without_merge_step};
 use tandem_merge::{Dot, OriginIndex, VersionVector};
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkState;
@@ -367,22 +367,28 @@ impl Feed {
             count(&endpoint.served.full);
         }
         self.reader = LogReader::open(Arc::clone(&self.database.log), source.lsn())?;
+        receiver.progress(database, |it| it.scan_lsn = Some(source.lsn()));
         Ok(source)
     }
 
     /// Appends new records and the next frames of the scan, and notices its end.
     fn scan(&mut self, receiver: &Receiver, out: &mut Vec<u8>) -> Result<(), FeedError> {
-        if receiver.resumes && self.can_send_log(receiver) {
+        let is_due = matches!(&self.stage, Stage::Scan(it) if it.is_due(receiver));
+        let mut is_log_sent = true;
+        let before = out.len();
+        if !is_due && receiver.resumes && self.can_send_log(receiver) {
             let limit = self.limit();
             self.records(receiver, limit, out)?;
-            // The log goes first, because it may be purged, while the scan can wait.
-            if self.reader.lsn() < limit {
-                return Ok(());
-            }
+            is_log_sent = self.reader.lsn() >= limit;
         }
         let Stage::Scan(scanning) = &mut self.stage else {
             unreachable!("outlines and slices are sent only during the scan");
         };
+        // The log goes first, because it may be purged, while the scan can wait.
+        if !is_log_sent {
+            scanning.yield_to(out.len() - before);
+            return Ok(());
+        }
         let frames = scanning.next_frames(receiver)?;
         let is_done = scanning.is_done();
         if !frames.is_empty() {
@@ -438,11 +444,11 @@ impl Feed {
                     // After a bookmark, reading begins at the start of a segment.
                     if sequence > self.logged.high(origin) {
                         self.logged.raise(origin, sequence);
-                        frame.push(out, entry.payload);
+                        frame.push(out, &without_merge_step(entry.payload)?);
                     }
                 } else if !view.holds(origin, sequence) {
                     echoes += u64::from(self.own == Some(origin));
-                    frame.push(out, entry.payload);
+                    frame.push(out, &receiver.form_of(entry.payload)?);
                 }
             }
             let is_full =
@@ -501,7 +507,7 @@ impl Feed {
                 .and_then(|own| commit.history.origins.get(&own));
         }
         match self.stage {
-            Stage::Stream if !view.reaches(&commit.history.base) => {
+            Stage::Stream if !receiver.can_continue(&view, &commit) => {
                 return Err(FeedError::LostPlace);
             }
             Stage::Stream | Stage::Waiting(_) => {}

@@ -13,6 +13,7 @@ use crate::message::{HelloDatabase, RecordsFrame};
 use crate::session::origins::announce_origins;
 use crate::session::view::{SharedView, View};
 use std::sync::Arc;
+use tandem_merge::record::without_merge_step;
 use tandem_merge::{Dot, OriginIndex, RecordHeader, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_store::log::{Class, LogReader, ReadError};
@@ -86,7 +87,9 @@ impl Prefix {
                 return;
             }
         };
-        let Ok((header, _)) = RecordHeader::decode(record) else {
+        let (Ok((header, _)), Ok(record)) =
+            (RecordHeader::decode(record), without_merge_step(record))
+        else {
             self.end = lsn;
             return;
         };
@@ -100,7 +103,7 @@ impl Prefix {
         }
         if can_apply(&header, view, &self.taken) {
             self.taken.raise(dot.origin, dot.sequence);
-            take(record);
+            take(&record);
         } else {
             self.end = lsn;
         }

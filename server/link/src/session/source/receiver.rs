@@ -3,11 +3,11 @@
 
 use crate::clock::Now;
 use crate::earlier::Version;
-use crate::message::RECEIVING;
-use crate::message::{Ack, Hello, Message};
+use crate::message::{Ack, Hello, Message, PREPARING, RECEIVING};
 use crate::quorum::{Holding, Vote, VoterReport};
 use crate::reservations::{Frontier, Owner};
 use crate::session::endpoint::Endpoint;
+use crate::session::replicas::repeats_merges;
 use crate::session::state::state_weight;
 use crate::session::view::SharedView;
 use crate::session::window::Window;
@@ -45,6 +45,8 @@ pub(super) struct DatabaseProgress {
     pub(super) has_switched: bool,
     /// Whether that switch discards its records. The view keeps them, because it describes the run that ends there.
     pub(super) is_overwritten: bool,
+    /// LSN from which its full resync gets the log; `None` until the scan begins.
+    pub(super) scan_lsn: Option<Lsn>,
     /// Its answer to `FullQuery`, until the scan begins.
     pub(super) bookmark: Option<Vec<u8>>,
     /// Its answers to outlines, until their slices are sent.
@@ -53,7 +55,7 @@ pub(super) struct DatabaseProgress {
     pub(super) open_outlines: usize,
     /// Origins by the receiver's indexes.
     numbering: Vec<Origin>,
-    applied_lsn: Lsn,
+    pub(super) applied_lsn: Lsn,
     durable_lsn: Lsn,
     /// Samples of the log's end LSN and their times. An ack that reaches one advances `durable_ms` to its time.
     head_samples: VecDeque<(Lsn, u64)>,
@@ -85,6 +87,7 @@ impl DatabaseProgress {
             state: LinkState::Streaming,
             has_switched: false,
             is_overwritten: false,
+            scan_lsn: None,
             bookmark: None,
             requests: VecDeque::new(),
             open_outlines: 0,
@@ -98,7 +101,7 @@ impl DatabaseProgress {
     }
 
     /// Whether the receiver's acks describe the state of a full resync, which it does not use yet.
-    fn is_filling(&self) -> bool {
+    pub(super) fn is_filling(&self) -> bool {
         self.state != LinkState::Streaming && !self.has_switched
     }
 
@@ -182,6 +185,8 @@ pub struct Receiver {
     pub(super) compares: bool,
     /// See [`Version::RESUMPTION`].
     pub(super) resumes: bool,
+    /// Whether it gets the steps of merges.
+    pub(super) repeats_merges: bool,
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
     progress: Mutex<BTreeMap<StoredDatabase, DatabaseProgress>, order::Progress>,
@@ -243,6 +248,7 @@ impl Receiver {
             owner,
             compares: hello.compares,
             resumes: hello.version >= Version::RESUMPTION,
+            repeats_merges: repeats_merges(hello),
             echoes: AtomicU64::new(0),
             progress: Mutex::default(),
             leftovers: Mutex::default(),
@@ -369,6 +375,10 @@ impl Receiver {
                         .count_receiving(term, &self.instance_id, now.uptime_ms);
                 }
             }
+            Message::Pong {
+                asked_ms: PREPARING,
+                clock_ms,
+            } => endpoint.replicas.note_report(&self.instance_id, clock_ms),
             Message::Ping { .. } | Message::Pong { .. } => {}
             Message::Bye { .. } => outcome.has_ended = true,
             _ => return Err(ProtocolViolation("a message that a receiver does not send")),

@@ -10,12 +10,18 @@ use super::settings::{BatchSizes, Scan, Scanned};
 use crate::message::Message;
 use crate::session::endpoint::Permit;
 
+/// While the log is behind, it sends this many times as much as the scan. Writers that `max-site-lag` slows to the rate
+/// of the link would otherwise stop the scan.
+const LOG_SHARE: usize = 3;
+
 /// The scan of one database for one receiver.
 pub(super) struct Scanning {
     database: StoredDatabase,
     scan: Box<dyn Scan>,
     offers: Offers,
     sizes: BatchSizes,
+    /// Bytes that it may send ahead of the log. A large slice leaves a debt.
+    credit_bytes: isize,
     /// Released at the end of the scan, not of the full resync, because a receiver may need the scans of all databases
     /// before it can switch any.
     _permit: Permit,
@@ -33,6 +39,7 @@ impl Scanning {
             scan,
             offers: Offers::default(),
             sizes,
+            credit_bytes: 0,
             _permit: permit,
         }
     }
@@ -41,6 +48,19 @@ impl Scanning {
     pub(super) fn is_ready(&self, receiver: &Receiver) -> bool {
         self.offers.wants_more()
             || receiver.progress(self.database, |it| !it.requests.is_empty()) == Some(true)
+    }
+
+    /// Notes that this many bytes of log were sent in its place.
+    pub(super) fn yield_to(&mut self, log_bytes: usize) {
+        let credit = self
+            .credit_bytes
+            .saturating_add_unsigned(log_bytes / LOG_SHARE);
+        self.credit_bytes = credit.min(self.sizes.bytes.cast_signed());
+    }
+
+    /// Whether it goes before the log.
+    pub(super) fn is_due(&self, receiver: &Receiver) -> bool {
+        self.credit_bytes > 0 && self.is_ready(receiver)
     }
 
     /// Whether all slices were sent.
@@ -67,6 +87,12 @@ impl Scanning {
             let offer = self.offers.take_first();
             let (chunk, answer) = offer.expect("each request has an outline").answer(&request);
             self.put_slice(chunk, answer, &mut out);
+        }
+        if out.is_empty() {
+            // The log must not wait for a slow scan.
+            self.credit_bytes = self.credit_bytes.min(0);
+        } else if self.credit_bytes > 0 {
+            self.credit_bytes = self.credit_bytes.saturating_sub_unsigned(out.len());
         }
         Ok(out)
     }

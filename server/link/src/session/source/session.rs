@@ -77,6 +77,9 @@ impl Drop for SourceSession {
     /// it has done so count.
     fn drop(&mut self) {
         let receiver = &self.receiver;
+        if self.hello.kind == LinkKind::Replica {
+            self.endpoint.replicas.remove_link(&self.hello.instance_id);
+        }
         let Some((term, Some(must_sync))) = *receiver.voting.lock() else {
             return;
         };
@@ -126,6 +129,9 @@ impl SourceSession {
             budget: RecentBudget::new(RECENT_BATCHES_MAX * settings.sizes.bytes),
             behind: Vec::new(),
         };
+        if hello.kind == LinkKind::Replica {
+            endpoint.replicas.add_link(hello);
+        }
         let is_early = hello.kind == LinkKind::Replica
             && hello.version >= Version::QUORUM
             && matches!(welcome.lead, Lead::Unknown | Lead::Member);

@@ -88,10 +88,10 @@ pub(super) struct Cost {
 }
 
 pub(super) fn finish(source: &Site, receiver: &Site, mode: Mode) -> Cost {
-    let resync = Resync::scanned(source, receiver, mode);
+    let mut resync = Resync::scanned(source, receiver, mode);
     let cost = Cost {
         sent_bytes: resync.sent_bytes,
-        written_bytes: unshared_bytes(resync.receiver.tree.directory().unwrap()),
+        written_bytes: unshared_bytes(resync.receiver.tree().directory().unwrap()),
     };
     resync.receiver.switch().unwrap();
     assert_eq!(receiver.digest(), source.digest());
@@ -246,7 +246,7 @@ fn a_remnant_goes_after_hours_or_with_its_database() {
 #[test]
 fn a_state_that_cannot_fit_is_refused_at_the_start() {
     let receiver = Site::new(2, 0);
-    let refused = crate::resync::room::new_tree(&receiver.database, Mode::Replace, 1 << 60);
+    let refused = crate::resync::room::new_tree(&receiver.database, 1 << 60);
     let text = refused.unwrap_err().to_string();
     assert!(text.contains(&(1u64 << 60).to_string()), "{text}");
 }
@@ -256,11 +256,11 @@ fn an_attempt_that_runs_out_of_room_leaves_no_files() {
     let source = master_with_strings();
     let receiver = Site::new(2, 0);
     drop(transfer(&source, &receiver, CHUNK_BYTES));
-    let resync = transfer(&source, &receiver, CHUNK_BYTES);
-    let tree = &resync.receiver.tree;
+    let mut resync = transfer(&source, &receiver, CHUNK_BYTES);
+    let tree = resync.receiver.tree();
     let directory = tree.directory().unwrap().to_owned();
-    crate::resync::room::check_growth(&receiver.database, tree, 1 << 60).unwrap_err();
-    drop(resync);
+    crate::resync::room::check_growth(&receiver.database, &tree, 1 << 60).unwrap_err();
+    drop((resync, tree));
     assert_eq!(receiver.database.remnant_bytes(), 0);
     assert!(!directory.exists());
 }

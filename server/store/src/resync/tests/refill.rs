@@ -104,11 +104,11 @@ fn a_refill_keeps_local_writes_and_deletions_and_survives_a_crash_at_its_switch(
 fn a_new_tree_that_does_not_read_back_replaces_nothing() {
     let (source, receiver) = filled();
     let left = damage(&receiver);
-    let resync = Resync::scanned(&source, &receiver, Mode::Merge);
+    let mut resync = Resync::scanned(&source, &receiver, Mode::Merge);
     // The other tables are shared with the old tree.
     let tables = resync
         .receiver
-        .tree
+        .tree()
         .directory()
         .expect("files")
         .join("tables");

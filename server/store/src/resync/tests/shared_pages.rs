@@ -112,6 +112,11 @@ fn a_damaged_page_is_not_shared() {
 #[test]
 fn the_pages_of_deleted_collections_are_removed_in_several_runs() {
     let mut source = master();
+    // The new tree shares no table with one that is far larger than the source.
+    let mut random = Rng::with_seed(2);
+    for number in 0..2 * ELEMENTS {
+        source.command(|draft| draft.set(&number.to_be_bytes(), &noise(&mut random), NEVER));
+    }
     let receiver = copy(&source);
     let keys = [HASH, SET, SORTED_SET, LIST];
     source.command(|draft| {
@@ -119,8 +124,8 @@ fn the_pages_of_deleted_collections_are_removed_in_several_runs() {
             draft.delete(key);
         }
     });
-    let resync = Resync::scanned(&source, &receiver, Mode::Merge);
-    let written_runs = resync.receiver.tree.version();
+    let mut resync = Resync::scanned(&source, &receiver, Mode::Replace);
+    let written_runs = resync.receiver.tree().version();
     assert!(written_runs >= keys.len() as u64, "{written_runs}");
     resync.receiver.switch().unwrap();
     assert_eq!(receiver.digest(), source.digest());
@@ -139,9 +144,9 @@ fn collections_whose_names_take_too_much_memory_are_written_again() {
         });
     }
     let receiver = copy(&source);
-    let mut resync = Resync::begin(&source, &receiver, Mode::Merge);
-    assert!(resync.receiver.tree.has_pages());
-    while resync.receiver.tree.has_pages() {
+    let mut resync = Resync::begin(&source, &receiver, Mode::Refill);
+    assert!(resync.receiver.tree().has_pages());
+    while resync.receiver.tree().has_pages() {
         assert!(resync.scan(&receiver, 1 << 16), "the pages were kept");
         resync.receiver.settle();
     }
