@@ -24,6 +24,11 @@ pub fn written_bytes(pid: u32) -> Result<u64> {
     field(pid, "io", "write_bytes")
 }
 
+/// Returns the bytes that a process has read from files, including those in the page cache.
+pub fn read_bytes(pid: u32) -> Result<u64> {
+    field(pid, "io", "rchar")
+}
+
 /// Returns the resident memory of a process in bytes.
 pub fn resident_bytes(pid: u32) -> Result<u64> {
     memory_bytes(pid, "status", "VmRSS")

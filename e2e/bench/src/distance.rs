@@ -15,7 +15,7 @@ use tandem_proto::shards::{Assignment, Map, Partition, Shard};
 use tandem_proto::{Address, ShardId};
 
 use super::check::{key_count, load_incompressible, samples_are_whole};
-use super::pair::Pair;
+use super::pair::{Pair, Shape};
 use super::request::{KEY_BYTES, Values, key_name};
 use super::server::{Kind, Server};
 use super::settings::{DistanceSettings, Settings};
@@ -108,7 +108,12 @@ impl Case<'_> {
 }
 
 fn within_pair(case: &Case<'_>) -> Result<Vec<Duration>> {
-    let pair = Pair::start(case.settings, case.value_bytes, case.round_trip)?;
+    let pair = Pair::start(
+        case.settings,
+        Shape::Single,
+        case.value_bytes,
+        case.round_trip,
+    )?;
     let copy = pair.fill()?;
     let resync = pair.diverge_and_rejoin()?;
     let backup = back_up(case, pair.master())?;

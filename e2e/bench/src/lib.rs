@@ -24,6 +24,7 @@ pub mod lag;
 pub mod latency;
 pub mod load;
 pub mod memory;
+pub mod merge;
 pub mod modules;
 pub mod overwrite;
 pub mod pair;

@@ -8,8 +8,8 @@ use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
 use tandem_bench::{
     Comparison, Section, Settings, applications, collections, commands, disk, distance, host,
-    instructions, keeping_up, lag, latency, memory, modules, overwrite, queue, quorum, rejoin,
-    restart, resync, throughput,
+    instructions, keeping_up, lag, latency, memory, merge, modules, overwrite, queue, quorum,
+    rejoin, restart, resync, throughput,
 };
 use tandem_e2e::process::clean_up_on_exit;
 
@@ -71,6 +71,10 @@ fn main() -> Result<()> {
         Some(Comparison::Rejoin(options)) => {
             table.begin("Kvrocks", "Tandem");
             return rejoin::run(&settings, options, &mut table);
+        }
+        Some(Comparison::Merge(options)) => {
+            table.begin("before", "during the merge");
+            return merge::run(&settings, options, &mut table);
         }
         Some(Comparison::Distance(options)) => {
             table.begin("no delay", &format!("{} ms", options.round_trip_ms));

@@ -30,42 +30,72 @@ pub struct Cost {
     pub elapsed: Duration,
 }
 
+/// The instances of each side.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Shape {
+    /// A master alone.
+    Single,
+    /// A master that is the primary of three voters.
+    Quorum,
+}
+
+/// The keys that were changed or deleted while the masters were cut off.
+#[derive(Debug)]
+pub struct Changes(Vec<(String, Option<Vec<u8>>)>);
+
+impl Changes {
+    /// Returns the number of deleted keys.
+    pub fn deleted(&self) -> u64 {
+        self.0.iter().filter(|it| it.1.is_none()).count() as u64
+    }
+}
+
 /// A running pair.
 #[derive(Debug)]
 pub struct Pair<'s> {
     settings: &'s Settings,
     value_bytes: usize,
     masters: [Server; 2],
+    /// The other voters of both masters.
+    replicas: Vec<Server>,
     proxies: [Proxy; 2],
 }
 
 impl<'s> Pair<'s> {
     /// Starts an empty pair.
-    pub fn start(settings: &'s Settings, value_bytes: usize, round_trip: Duration) -> Result<Self> {
+    pub fn start(
+        settings: &'s Settings,
+        shape: Shape,
+        value_bytes: usize,
+        round_trip: Duration,
+    ) -> Result<Self> {
         let ports = [ports::free()?, ports::free()?];
         let proxies = [Proxy::to_links_of(ports[0])?, Proxy::to_links_of(ports[1])?];
         for proxy in &proxies {
             proxy.delay(round_trip / 2);
         }
-        let start = |own: usize, other: usize| {
-            let options = format!(
-                "--server-id {} --double-master-server-id {} --double-master-ip 127.0.0.1 \
-                 --double-master-port {} --on-lost-place merge {SHORT_LOG}",
-                own + 1,
+        let mut replicas = Vec::new();
+        let mut start = |own: usize, other: usize| -> Result<Server> {
+            let peer = format!(
+                "--double-master-server-id {} --double-master-ip 127.0.0.1 --double-master-port {} \
+                 --on-lost-place merge",
                 other + 1,
                 proxies[other].port()
             );
-            let words: Vec<&str> = options.split(' ').collect();
-            Server::start_on(settings, Kind::Tandem, Fsync::Everysec, ports[own], &words)
+            let mut group = start_group(settings, shape, (own + 1, ports[own]), &peer)?;
+            replicas.extend(group.split_off(1));
+            Ok(group.remove(0))
         };
         let masters = [start(0, 1)?, start(1, 0)?];
         let pair = Self {
             settings,
             value_bytes,
             masters,
+            replicas,
             proxies,
         };
         pair.wait_for_links(LinkState::Streaming)?;
+        pair.wait_for_replicas()?;
         Ok(pair)
     }
 
@@ -74,23 +104,44 @@ impl<'s> Pair<'s> {
         &self.masters[0]
     }
 
+    /// Returns both masters.
+    pub fn masters(&self) -> &[Server; 2] {
+        &self.masters
+    }
+
+    /// Returns the replicas of both masters.
+    pub fn replicas(&self) -> &[Server] {
+        &self.replicas
+    }
+
     /// Loads one master, and measures the copy to the other.
     pub fn fill(&self) -> Result<Cost> {
         let count = self.settings.key_count();
         self.cut()?;
         load_incompressible(self.master(), count, self.value_bytes)?;
         self.purge_log(self.master())?;
-        self.heal(count)
+        let cost = self.heal()?;
+        self.check_count(count)?;
+        Ok(cost)
     }
 
-    /// Changes and deletes random keys on both masters of a filled pair, measures their resync, and checks the result.
+    /// Lets a filled pair [diverge](Self::diverge), measures its resync, and checks the result.
     pub fn diverge_and_rejoin(&self) -> Result<Cost> {
+        let changes = self.diverge()?;
+        let cost = self.heal()?;
+        self.check_count(self.settings.key_count() - changes.deleted())?;
+        self.check_merged(&changes)?;
+        Ok(cost)
+    }
+
+    /// Cuts a filled pair, changes and deletes random keys on both masters, and purges their logs.
+    pub fn diverge(&self) -> Result<Changes> {
         let count = self.settings.key_count();
         let values = Values::incompressible(self.value_bytes, 2);
         let mut order = Order::shuffled(count, 2);
         let mut clients = [self.masters[0].client()?, self.masters[1].client()?];
         let mut changed = Vec::new();
-        let mut keys_left = count;
+        self.wait_for_replicas()?;
         self.cut()?;
         for turn in 0..count / KEYS_PER_CHANGE {
             let index = order.take().context("too few keys")?;
@@ -98,30 +149,59 @@ impl<'s> Pair<'s> {
             let client = &mut clients[turn as usize % 2];
             if turn % 4 < 2 {
                 client.ask([b"SET".as_slice(), key.as_bytes(), values.of(index)])?;
-                changed.push((key, Some(values.of(index))));
+                changed.push((key, Some(values.of(index).to_vec())));
             } else {
                 client.ask(["DEL", &key])?;
                 changed.push((key, None));
-                keys_left -= 1;
             }
         }
         for master in &self.masters {
             self.purge_log(master)?;
         }
-        let cost = self.heal(keys_left)?;
+        self.wait_for_replicas()?;
+        Ok(Changes(changed))
+    }
+
+    /// Checks that all instances come to the same state, which has the changes.
+    pub fn check_merged(&self, changes: &Changes) -> Result<()> {
         let mut client = self.master().client()?;
-        for (key, expected) in changed {
-            let found = client.ask(["GET", &key])?;
-            ensure!(found.as_bytes() == expected, "the change of {key} is lost");
+        for (key, expected) in &changes.0 {
+            let found = client.ask(["GET", key])?;
+            ensure!(
+                found.as_bytes() == expected.as_deref(),
+                "the change of {key} is lost"
+            );
         }
-        let digest = |master: &Server| -> Result<Value> {
-            master.patient_client()?.ask(["TANDEM", "DIGEST", "0"])
+        let digest = |server: &Server| -> Result<Value> {
+            server.patient_client()?.ask(["TANDEM", "DIGEST", "0"])
         };
-        ensure!(
-            digest(&self.masters[0])? == digest(&self.masters[1])?,
-            "the masters differ"
-        );
-        Ok(cost)
+        wait_for("equal digests", self.settings.time_left(), || {
+            let all = self.masters.iter().chain(&self.replicas);
+            let digests: Vec<Value> = all.map(digest).collect::<Result<_>>()?;
+            Ok(digests.iter().all(|it| *it == digests[0]).then_some(()))
+        })
+    }
+
+    fn check_count(&self, count: u64) -> Result<()> {
+        for master in &self.masters {
+            let found = key_count(&mut master.patient_client()?)?;
+            ensure!(found == count, "a master has {found} of {count} keys");
+        }
+        Ok(())
+    }
+
+    fn wait_for_replicas(&self) -> Result<()> {
+        if self.replicas.is_empty() {
+            return Ok(());
+        }
+        for master in &self.masters {
+            wait_for("the replicas", self.settings.time_left(), || {
+                master
+                    .wait_for_replicas(2, Duration::from_secs(1))
+                    .map(Some)
+            })?;
+        }
+        Ok(())
     }
 
     fn cut(&self) -> Result<()> {
@@ -152,8 +232,8 @@ impl<'s> Pair<'s> {
         })
     }
 
-    /// Connects the masters, which must end with `count` keys. The time leaves out the backoff before they dial.
-    fn heal(&self, count: u64) -> Result<Cost> {
+    /// Connects the masters, and waits for their resync. The time leaves out the backoff before they dial.
+    pub fn heal(&self) -> Result<Cost> {
         let traffic = || self.proxies.iter().map(Proxy::bytes).sum::<u64>();
         let before = traffic();
         let mut elapsed = Duration::ZERO;
@@ -164,7 +244,8 @@ impl<'s> Pair<'s> {
             let mut states: Vec<LinkState> = Vec::new();
             for master in &self.masters {
                 let links = Instance::at(master.port()).status()?.links;
-                states.extend(links.iter().map(|link| link.state));
+                let peers = links.iter().filter(|link| link.kind == LinkKind::Peer);
+                states.extend(peers.map(|link| link.state));
             }
             if states == [LinkState::Streaming; 2] {
                 break;
@@ -175,10 +256,36 @@ impl<'s> Pair<'s> {
             }
         }
         let bytes = traffic() - before;
-        for master in &self.masters {
-            let found = key_count(&mut master.patient_client()?)?;
-            ensure!(found == count, "a master has {found} of {count} keys");
-        }
         Ok(Cost { bytes, elapsed })
     }
+}
+
+/// Starts a master with the options of its `peer`, followed by its replicas.
+fn start_group(
+    settings: &Settings,
+    shape: Shape,
+    (server_id, primary): (usize, u16),
+    peer: &str,
+) -> Result<Vec<Server>> {
+    let mut ports = vec![primary];
+    if shape == Shape::Quorum {
+        ports.extend([ports::free()?, ports::free()?]);
+    }
+    let voters: Vec<String> = ports.iter().map(|it| format!("127.0.0.1:{it}")).collect();
+    let (voters, common) = (
+        voters.join(" "),
+        format!("--server-id {server_id} {SHORT_LOG}"),
+    );
+    let start = |&port: &u16| {
+        let mut words: Vec<&str> = common.split(' ').collect();
+        if shape == Shape::Quorum {
+            // A saturated machine must not move the primary during a measurement.
+            words.extend(["--sync-voters", &voters, "--election-timeout", "60000"]);
+        }
+        if port == primary {
+            words.extend(peer.split(' '));
+        }
+        Server::start_on(settings, Kind::Tandem, Fsync::Everysec, port, &words)
+    };
+    ports.iter().map(start).collect()
 }

@@ -10,7 +10,7 @@ use tandem_e2e::story::ports::LINK_OFFSET;
 
 use super::check::{load_incompressible, samples_are_whole};
 use super::figures::{Figure, compare};
-use super::pair::{Cost, Pair};
+use super::pair::{Cost, Pair, Shape};
 use super::server::{Kind, Server};
 use super::settings::{RejoinSettings, Settings};
 use super::table::{Better, Table};
@@ -39,7 +39,7 @@ pub fn run(settings: &Settings, options: &RejoinSettings, table: &mut Table) -> 
         let theirs = baseline.map(|it| figures(&name, it)).unwrap_or_default();
         compare(&theirs, figures(&name, cost), table);
     };
-    let pair = Pair::start(settings, options.value_bytes, Duration::ZERO)?;
+    let pair = Pair::start(settings, Shape::Single, options.value_bytes, Duration::ZERO)?;
     add("first copy", pair.fill()?);
     add("return with 0.1 % changed", pair.diverge_and_rejoin()?);
     Ok(())

@@ -1,6 +1,8 @@
 //! A Redis, Kvrocks or Tandem on loopback with a data directory of its own.
 
+use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -334,8 +336,9 @@ fn spawn(command: &[String], directory: &Path, is_pinned: bool) -> Result<Server
     process
 }
 
+/// Returns the size of the selected files. One with several names counts once.
 fn directory_bytes(directory: &Path, counts: &dyn Fn(&Path) -> bool) -> Result<u64> {
-    let mut bytes = 0;
+    let mut sizes = HashMap::new();
     let mut open: Vec<PathBuf> = vec![directory.to_owned()];
     while let Some(directory) = open.pop() {
         let listed = std::fs::read_dir(&directory)
@@ -345,10 +348,10 @@ fn directory_bytes(directory: &Path, counts: &dyn Fn(&Path) -> bool) -> Result<u
             // A file may be deleted during the walk.
             match std::fs::symlink_metadata(&path) {
                 Ok(met) if met.is_dir() => open.push(path),
-                Ok(met) if counts(&path) => bytes += met.len(),
+                Ok(met) if counts(&path) => drop(sizes.insert(met.ino(), met.len())),
                 _ => {}
             }
         }
     }
-    Ok(bytes)
+    Ok(sizes.values().sum())
 }

@@ -45,6 +45,8 @@ pub enum Comparison {
     Scale(ScaleSettings),
     /// Traffic and time for a pair that returns after its logs are gone, beside a full sync of Kvrocks
     Rejoin(RejoinSettings),
+    /// A pair of quorum groups that merges while both are written to: time, traffic, disk, and the wait of clients
+    Merge(MergeSettings),
     /// The rate of each kind of transfer with a network delay, beside that without. --rows selects among resync,
     /// duplication and move
     Distance(DistanceSettings),
@@ -98,6 +100,17 @@ pub struct OverwriteSettings {
     /// Bytes of each value
     #[arg(long, default_value_t = 1000)]
     pub value_bytes: usize,
+}
+
+/// The options of [`Comparison::Merge`].
+#[derive(Debug, Clone, clap::Args)]
+pub struct MergeSettings {
+    /// Bytes of each value
+    #[arg(long, default_value_t = 4000)]
+    pub value_bytes: usize,
+    /// Writes per second on each side
+    #[arg(long, default_value_t = 1000)]
+    pub rate: u32,
 }
 
 /// The options of [`Comparison::Rejoin`].
