@@ -305,7 +305,7 @@ fn run_non_data(
         _ if spec.runs_script() => eval::run(context, step, reply),
         Id::Migrate => migrate::run(context, step, reply),
         Id::Script => {
-            scripting::run(server, args, reply, context.turn);
+            scripting::run_alone(context, args, reply);
             Ok(Flow::Next)
         }
         Id::Function => functions::run(context, step, reply).map(|()| Flow::Next),

@@ -1,13 +1,20 @@
 //! `SCRIPT` and its subcommands.
 
 use super::compile::{add, interpreter};
+use super::context::Context;
+use super::data::note;
+use crate::moves::sharing::store_edits;
+use crate::state::scripts::KnownScript;
 use crate::state::server::Server;
-use crate::state::sharing::Edit;
+use crate::state::sharing::{Applied, Edit};
 use crate::state::turn::Turn;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::reply::Reply;
 use tandem_proto::{Code, Refusal};
+use tandem_store::SYSTEM;
+use tokio::task::block_in_place;
 
 /// Returns the error for other clients while a script runs.
 pub(super) fn busy_reason(is_function: bool) -> Refusal {
@@ -36,6 +43,35 @@ pub(super) fn kill(server: &Server, is_function: bool, reply: &mut Reply<'_>) {
             reply.ok();
         }
     }
+}
+
+/// Runs `SCRIPT` outside a transaction. Where scripts are stored, the reply to a change waits like that to a write.
+pub(super) fn run_alone(context: &mut Context<'_>, args: &[&[u8]], reply: &mut Reply<'_>) {
+    let server = context.server;
+    run(server, args, reply, context.turn);
+    let is_change = |word: &&[u8]| args[1].eq_ignore_ascii_case(word);
+    if [b"load".as_slice(), b"flush"].iter().any(is_change)
+        && server.stores_definitions()
+        && let Some(receipt) = block_in_place(|| store_edits(server))
+    {
+        note(SYSTEM, &receipt, context.session, context.turn);
+    }
+}
+
+fn load(server: &Server, body: &[u8], turn: &mut Turn) -> Result<Arc<KnownScript>, Refusal> {
+    // Another shard may have a later flush, so only a group can tell that there is nothing to store.
+    let is_group = !server.instance.shards.is_enabled();
+    let applied = server.sharing.applied.try_lock().filter(|_| is_group);
+    server.define(|edits| {
+        let known = add(server, interpreter(turn)?, body, true)?;
+        let digest = known.script.digest.to_vec();
+        let is_listed = |it: &Applied| it.scripts.binary_search(&digest).is_ok();
+        let was_stored = applied.as_deref().is_some_and(is_listed);
+        if !was_stored || !edits.is_empty() {
+            edits.push(Edit::Script(body.to_vec()));
+        }
+        Ok(known)
+    })
 }
 
 /// `SCRIPT DEBUG | EXISTS | FLUSH | KILL | LOAD | SHOW`
@@ -67,16 +103,10 @@ pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>, turn: 
             reply.ok();
         }
         (b"kill", _) => kill(server, false, reply),
-        (b"load", [body]) => {
-            let added = server.define(|edits| {
-                let added = interpreter(turn).and_then(|one| add(server, one, body, true));
-                added.inspect(|_| edits.push(Edit::Script(body.to_vec())))
-            });
-            match added {
-                Ok(known) => reply.bulk(&known.script.digest),
-                Err(refusal) => reply.refusal(&refusal),
-            }
-        }
+        (b"load", [body]) => match load(server, body, turn) {
+            Ok(known) => reply.bulk(&known.script.digest),
+            Err(refusal) => reply.refusal(&refusal),
+        },
         (b"show", [named]) => {
             let digest = named.to_ascii_lowercase().try_into().ok();
             match digest.and_then(|digest| server.scripts.find(&digest)) {

@@ -25,7 +25,7 @@ use tandem_proto::{Address, ShardId, Value};
 use tandem_replication::pipe::single::Tunnel;
 use tandem_replication::state::shared::Shared;
 use tandem_script::Script;
-use tandem_store::{SYSTEM, StoreError};
+use tandem_store::{Receipt, SYSTEM, StoreError};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
@@ -249,6 +249,15 @@ pub(crate) fn refresh_or_log(server: &Server) {
     }
 }
 
+/// Stores the edits so far. Returns the record that a reply has to wait for, unless a majority has it. Blocks.
+pub(crate) fn store_edits(server: &Server) -> Option<Receipt> {
+    refresh_or_log(server);
+    let receipt = server.sharing.applied.lock().receipt?;
+    let system = server.instance.store.get(SYSTEM)?;
+    let is_own = system.own() == Some(receipt.dot.origin);
+    (is_own && system.committed() < receipt.lsn).then_some(receipt)
+}
+
 /// Whether this instance writes the stamps. Without a map, a shard cannot tell whether its definitions are in use.
 /// Outside of shards, only a gateway that [shares them](super::clusters) needs stamps.
 pub(super) fn is_stamping(server: &Server) -> bool {
@@ -312,7 +321,7 @@ fn update(
     }
     if is_stamping || new != old {
         let ((), effects) = locked.draft(|draft| new.write(&old, draft))?;
-        locked.commit(&effects)?;
+        applied.receipt = locked.commit(&effects)?.or(applied.receipt);
     }
     applied.watches = keys.map(|key| locked.watch(key)).collect();
     applied.digest = if is_stamping {

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
 use tandem_lock::{Mutex, order};
 use tandem_merge::Stamp;
+use tandem_store::Receipt;
 use tokio::sync::Notify;
 
 /// Time within which a client that sends a change to every shard is expected to reach this one.
@@ -76,6 +77,8 @@ pub(crate) struct Applied {
     pub(crate) settings: BTreeMap<&'static str, Stamp>,
     /// Whether the configuration overrides a stored setting.
     pub(crate) has_overridden: bool,
+    /// The last record that this instance has written for them.
+    pub(crate) receipt: Option<Receipt>,
 }
 
 #[derive(Debug, Default)]

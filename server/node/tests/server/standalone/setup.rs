@@ -1,7 +1,7 @@
 //! Scripts and settings survive a change of primary.
 
 use crate::elections::{await_group, prepare, start};
-use crate::quorum::promote;
+use crate::quorum::{group, promote, write_alone};
 use crate::support::{Site, until};
 
 const EVENTS: &str = "CONFIG GET notify-keyspace-events";
@@ -94,4 +94,28 @@ fn a_replica_keeps_the_scripts_of_its_group_despite_a_flush() {
     await_reply(&sites[1], &exists, "[1]");
     sites[1].client().ok(&["SCRIPT", "FLUSH"]);
     await_reply(&sites[1], &exists, "[1]");
+}
+
+#[test]
+fn the_reply_to_a_new_script_waits_for_a_majority() {
+    let [primary, _second, _third] = group(&[]);
+    write_alone(&primary, "SCRIPT LOAD \"return 7\"");
+}
+
+#[test]
+fn a_stored_script_is_loaded_again_after_a_flush() {
+    let sites = start(prepare::<3>());
+    let mut client = sites[0].client();
+    let digest = client.text(&["SCRIPT", "LOAD", "return 7"]);
+    client.text(&["SCRIPT", "LOAD", "return 7"]);
+    client.ok(&["MULTI"]);
+    client.call(&["SCRIPT", "FLUSH"]);
+    client.call(&["SCRIPT", "LOAD", "return 7"]);
+    client.call(&["EXEC"]);
+    let last = client.text(&["SCRIPT", "LOAD", "return 8"]);
+    await_reply(
+        &sites[1],
+        &format!("SCRIPT EXISTS {digest} {last}"),
+        "[1 1]",
+    );
 }
