@@ -139,7 +139,7 @@ pub struct ReviewInput<'a> {
     pub linked: &'a BTreeMap<Owner, BTreeSet<InstanceId>>,
     /// Returns the size of the log that a reservation keeps, or `None` if some of that log was
     /// purged.
-    pub kept_bytes: &'a dyn Fn(&Reservation) -> Option<u64>,
+    pub kept_bytes: &'a dyn Fn(&Owner, &Reservation) -> Option<u64>,
     /// Returns what was purged from the log of each database.
     pub bases: &'a dyn Fn() -> BTreeMap<StoredDatabase, Frontier>,
 }
@@ -430,7 +430,7 @@ impl ReviewInput<'_> {
         if away_ms > absence_max_ms {
             return Some(End::Absence);
         }
-        match (self.kept_bytes)(one) {
+        match (self.kept_bytes)(owner, one) {
             None => Some(End::Room),
             Some(bytes) if bytes > bytes_max => Some(End::Size),
             Some(_) => None,

@@ -137,6 +137,9 @@ pub enum ResyncError {
     /// A merge has begun before its instance could write the steps for the replicas.
     #[error("the merge starts again, so that the replicas of this new primary can repeat it")]
     Promoted,
+    /// Too few replicas have all steps of a merge.
+    #[error("the merge starts again, because too many voters have missed a part of it")]
+    Missed,
     /// A replica has reached the switch of its primary's merge, and cannot repeat that merge.
     #[error(
         "cannot repeat the primary's merge, because {0}; the link continues with a full resync"

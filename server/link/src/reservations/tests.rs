@@ -83,7 +83,7 @@ impl Source {
             others: Some(&[ServerId(2)]),
             peers: &self.peers,
             linked: &self.linked,
-            kept_bytes: &|one| {
+            kept_bytes: &|_, one| {
                 let from = high(one.frontier(StoredDatabase(0)));
                 (from >= purged).then(|| written.saturating_sub(from))
             },

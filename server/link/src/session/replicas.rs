@@ -17,6 +17,8 @@ use crate::session::view::SharedView;
 
 /// Time for which a primary waits for replicas that no write needs.
 const PATIENCE_MS: u64 = 10_000;
+/// Pauses before each new start for voters that have missed a step. The cause may last, as with a full volume.
+const RESTART_PAUSES_MS: [u64; 5] = [0, 5_000, 20_000, 60_000, 300_000];
 
 const PREPARATIONS: [Preparation; 3] = [Preparation::Absent, Preparation::Busy, Preparation::Ready];
 
@@ -37,6 +39,27 @@ pub(super) fn repeats_merges(hello: &Hello) -> bool {
     hello.version >= Version::MERGE_STEPS && is_in_group && hello.own.is_none()
 }
 
+/// What a switch would mean for a replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Readiness {
+    /// It is ready, or runs a release that repeats no merge.
+    Settled,
+    Busy,
+    /// It has not kept all steps, for example because it has restarted. It would need a full resync.
+    Missed,
+}
+
+/// The next step of a primary whose own part of a merge is complete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Decision {
+    Wait,
+    Switch,
+    /// After a switch, the quorum would stop until a replica has had a full resync.
+    Restart,
+    /// The same, but not yet.
+    Postpone,
+}
+
 #[derive(Debug, Clone, Default)]
 struct Replica {
     /// A new link can begin before the former one has ended.
@@ -48,11 +71,15 @@ struct Replica {
 
 /// The replicas that are linked to this instance.
 #[derive(Debug, Default)]
-pub(crate) struct Replicas(Mutex<BTreeMap<InstanceId, Replica>>);
+pub(crate) struct Replicas {
+    linked: Mutex<BTreeMap<InstanceId, Replica>>,
+    /// How often in a row the merge of each database has begun again for them.
+    restarts: Mutex<BTreeMap<StoredDatabase, usize>>,
+}
 
 impl Replicas {
     pub(super) fn add_link(&self, hello: &Hello) {
-        let mut all = self.0.lock();
+        let mut all = self.linked.lock();
         let replica = all.entry(hello.instance_id.clone()).or_default();
         replica.links += 1;
         replica.run = hello.run;
@@ -61,7 +88,7 @@ impl Replicas {
     }
 
     pub(super) fn remove_link(&self, id: &InstanceId) {
-        let mut all = self.0.lock();
+        let mut all = self.linked.lock();
         if let Some(replica) = all.get_mut(id) {
             replica.links -= 1;
         }
@@ -72,44 +99,69 @@ impl Replicas {
     pub(super) fn note_report(&self, id: &InstanceId, report: u64) {
         let database = StoredDatabase((report >> u8::BITS) as u32);
         let preparation = PREPARATIONS.get(usize::from(report as u8));
-        if let Some((replica, preparation)) = self.0.lock().get_mut(id).zip(preparation) {
+        if let Some((replica, preparation)) = self.linked.lock().get_mut(id).zip(preparation) {
             replica.preparations.insert(database, *preparation);
         }
     }
 
-    /// Returns whether each replica is ready for the switch, or cannot become so. `end` is the record that completes the
-    /// scan, and `view_of` returns the view of a replica in one of its runs.
-    pub(super) fn settled(
+    /// Returns the readiness of each replica. `end` is the record that completes the scan, and `view_of` returns the
+    /// view of a replica in one of its runs.
+    pub(super) fn readiness(
         &self,
         (database, end): (StoredDatabase, Dot),
         view_of: impl Fn(&InstanceId, u64) -> SharedView,
-    ) -> BTreeMap<InstanceId, bool> {
-        let ids: Vec<_> = self
-            .0
-            .lock()
-            .iter()
-            .map(|(id, it)| (id.clone(), it.run))
-            .collect();
+    ) -> BTreeMap<InstanceId, Readiness> {
+        let run_of = |(id, replica): (&InstanceId, &Replica)| (id.clone(), replica.run);
+        let runs: Vec<_> = self.linked.lock().iter().map(run_of).collect();
         let judge = |(id, run): (InstanceId, u64)| {
             // The view is read first, because a replica sends its report before the acknowledgement.
             let has_scan = view_of(&id, run).lock().holds(end.origin, end.sequence);
-            let all = self.0.lock();
+            let all = self.linked.lock();
             let replica = all.get(&id)?;
-            let is_busy = replica.preparations.get(&database) == Some(&Preparation::Busy);
-            let is_settled = !replica.repeats_merges || (has_scan && !is_busy);
-            Some((id, is_settled))
+            let preparation = replica.preparations.get(&database).copied();
+            let readiness = match preparation.unwrap_or_default() {
+                _ if !replica.repeats_merges => Readiness::Settled,
+                _ if !has_scan => Readiness::Busy,
+                Preparation::Busy => Readiness::Busy,
+                Preparation::Ready => Readiness::Settled,
+                Preparation::Absent => Readiness::Missed,
+            };
+            Some((id, readiness))
         };
-        ids.into_iter().filter_map(judge).collect()
+        runs.into_iter().filter_map(judge).collect()
     }
-}
 
-/// Whether a primary that has been ready for this long may switch. `settled` is the result of [`Replicas::settled`].
-pub(super) fn may_switch(
-    quorum: &Quorum,
-    settled: &BTreeMap<InstanceId, bool>,
-    waited_ms: u64,
-) -> bool {
-    let is_settled = |id: &InstanceId| id == quorum.id() || settled.get(id) == Some(&true);
-    let keeps_majority = quorum.leading().is_none() || quorum.has_majority(is_settled);
-    keeps_majority && (waited_ms >= PATIENCE_MS || settled.values().all(|it| *it))
+    /// Decides for a primary that has been ready to switch a database for this long.
+    pub(super) fn decide(
+        &self,
+        quorum: &Quorum,
+        database: StoredDatabase,
+        replicas: &BTreeMap<InstanceId, Readiness>,
+        waited_ms: u64,
+    ) -> Decision {
+        let has_majority = |counted: &[Readiness]| {
+            let counts = |id: &InstanceId| replicas.get(id).is_some_and(|it| counted.contains(it));
+            let agrees = |id: &InstanceId| id == quorum.id() || counts(id);
+            quorum.leading().is_none() || quorum.has_majority(agrees)
+        };
+        let is_patient =
+            waited_ms < PATIENCE_MS && replicas.values().any(|it| *it == Readiness::Busy);
+        let is_ready = has_majority(&[Readiness::Settled]);
+        let needs_missed = !has_majority(&[Readiness::Settled, Readiness::Busy])
+            && has_majority(&[Readiness::Settled, Readiness::Missed]);
+        if is_patient || !(is_ready || needs_missed) {
+            return Decision::Wait;
+        }
+        let mut restarts = self.restarts.lock();
+        if is_ready {
+            restarts.remove(&database);
+            return Decision::Switch;
+        }
+        let count = restarts.entry(database).or_default();
+        if waited_ms < RESTART_PAUSES_MS[(*count).min(RESTART_PAUSES_MS.len() - 1)] {
+            return Decision::Postpone;
+        }
+        *count += 1;
+        Decision::Restart
+    }
 }

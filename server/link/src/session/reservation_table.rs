@@ -203,10 +203,10 @@ impl ReservationTable {
             }
             _ => state.announced = None,
         }
-        let kept_bytes = |one: &Reservation| {
+        let kept_bytes = |owner: &Owner, one: &Reservation| {
             let mut databases = store.opened();
             databases.try_fold(0, |sum: u64, database| {
-                let from = needed_from(database, one)?;
+                let from = needed_from(database, owner, one)?;
                 Some(sum + database.log.written().bytes_since(from))
             })
         };
@@ -242,7 +242,7 @@ impl ReservationTable {
             away_since_ms: one.away_since_ms(),
             needed_from: store
                 .opened()
-                .map(|database| needed_from(database, one))
+                .map(|database| needed_from(database, owner, one))
                 .collect(),
         };
         let summaries = (all.iter().map(summary).collect(), all.removed().clone());
@@ -350,11 +350,7 @@ impl ReservationTable {
             let mut log_bytes = 0;
             let mut needs_full_resync = one.has_ended();
             for database in store.opened() {
-                let needed = match owner {
-                    Owner::Replica(_) => database.needed_by_replica(&held_in(database, one)),
-                    Owner::Member(_) => needed_from(database, one),
-                };
-                match needed {
+                match needed_from(database, owner, one) {
                     _ if one.has_ended() => {}
                     Some(lsn) => log_bytes += database.log.written().bytes_since(lsn),
                     None => needs_full_resync = true,
@@ -401,8 +397,12 @@ fn held_by(hello: &Hello, number: StoredDatabase) -> Frontier {
 
 /// Returns the LSN from which a reservation needs a database's log, or `None` if some of that log
 /// was purged.
-fn needed_from(database: &Database, one: &Reservation) -> Option<Lsn> {
-    database.needed_from(&held_in(database, one))
+fn needed_from(database: &Database, owner: &Owner, one: &Reservation) -> Option<Lsn> {
+    let held = held_in(database, one);
+    match owner {
+        Owner::Replica(_) => database.needed_by_replica(&held),
+        Owner::Member(_) => database.needed_from(&held),
+    }
 }
 
 fn held_in(database: &Database, one: &Reservation) -> VersionVector {

@@ -137,6 +137,16 @@ fn a_replica_that_was_absent_repeats_the_merge_from_the_log() {
     replica.end();
     connect(&east, &west);
     until("the primary has merged", || has_merged(&east));
+    // The reservations are reviewed as often as the logs are purged.
+    let mut purge = east.hold("purge");
+    for _ in 0..3 {
+        purge.step().expect("a step");
+    }
+    let reservations = east.status().reservations;
+    assert!(
+        reservations.iter().all(|it| !it.needs_full_resync),
+        "{reservations:?}"
+    );
     replica.begin();
     converged(&east, &replica);
     assert_eq!(full_resyncs(&replica), 0);
@@ -158,4 +168,22 @@ fn a_replica_that_restarts_within_a_merge_gets_a_full_resync() {
     converged(&east, &replica);
     assert_eq!(full_resyncs(&replica), 1);
     assert_eq!(replica.status().links[0].state, LinkState::Streaming);
+}
+
+#[test]
+fn a_merge_begins_again_if_both_replicas_have_restarted_within_it() {
+    let (mut east, west) = (group(EAST), west());
+    east[0].client().ok(&["SET", "east", "1"]);
+    let holds = [east[1].hold("merge"), east[2].hold("merge")];
+    connect(&east[0], &west);
+    wait_for_reason(&east[0], "waiting for the replicas");
+    east[0].client().expect(&[("WAIT 2 0", "2")]);
+    east[1..].iter_mut().for_each(Site::end);
+    drop(holds);
+    east[1..].iter_mut().for_each(Site::begin);
+    for replica in &east[1..] {
+        until("the replica has the merged state", || has_merged(replica));
+    }
+    // One of them may return too late for the new start.
+    assert!(full_resyncs(&east[1]) + full_resyncs(&east[2]) <= 1);
 }

@@ -175,7 +175,11 @@ impl Gateway {
                 }
                 session.map(|one| one.status(now()).state)
             } else {
-                let link = all.incoming.newest().map(|one| one.status());
+                let session = all.incoming.newest();
+                if let Some(delay) = session.as_ref().and_then(|one| one.delay()) {
+                    status.reason = delay.to_string();
+                }
+                let link = session.map(|one| one.status());
                 status.transfer = link.as_ref().and_then(|one| one.transfer);
                 link.map(|one| one.state)
             };

@@ -335,6 +335,14 @@ impl Upstream {
         }
     }
 
+    /// Returns what keeps its full resync from ending.
+    pub(crate) fn delay(&self) -> Option<Delay> {
+        match self.shown.lock().reason {
+            Reason::Resyncing(_, delay) => delay,
+            Reason::Text(_) | Reason::Queued(_) => None,
+        }
+    }
+
     pub fn status(&self) -> LinkStatus {
         // Only an overdue report reveals the records that are still in the buffers of the network.
         let held_ms = self.answers.lock().held_ms;

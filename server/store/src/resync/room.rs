@@ -113,7 +113,10 @@ fn compare(database: &Database, space: Space, needed: u64) -> Result<(), StoreEr
 
 /// Runs the steps of compaction that cannot wait for the switch.
 pub(super) fn compact(database: &Database, tree: &Tree) -> Result<(), StoreError> {
-    let is_due = || !tree.shares_tables() || tree.compaction_report().runs > SHARED_RUNS_MAX;
+    // Once it has added as much as it can have begun with, rewriting the shared tables costs less than its garbage.
+    let is_cheap =
+        !tree.shares_tables() || tree.disk_bytes() > 2 * database.cells.tree().disk_bytes();
+    let is_due = || is_cheap || tree.compaction_report().runs > SHARED_RUNS_MAX;
     while is_due() && database.compact_step_of(tree)? {}
     Ok(())
 }

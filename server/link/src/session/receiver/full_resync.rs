@@ -18,7 +18,7 @@ use super::session::ReceiverSession;
 use crate::clock::Now;
 use crate::message::{FullMode, Message, PackedRecords};
 use crate::session::host::Host;
-use crate::session::replicas::may_switch;
+use crate::session::replicas::Decision;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::codec::Reader;
@@ -28,7 +28,7 @@ use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkState;
 use tandem_proto::status::quorum::Term;
 use tandem_store::resync::{Chunk, FullResync, Mode};
-use tandem_store::{Database, Lsn, StoreError};
+use tandem_store::{Database, Lsn, ResyncError, StoreError};
 
 /// Largest slice that is assembled from parts, in bytes.
 pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 30;
@@ -318,7 +318,7 @@ impl ReceiverSession {
         self.overwrite(host, &numbers, now, out)
     }
 
-    /// Whether a merge that is complete here has to wait until the replicas have prepared it.
+    /// Whether a merge that is complete here has to wait until the replicas have prepared it. Fails if it has to begin again.
     fn must_await_replicas(
         &mut self,
         number: StoredDatabase,
@@ -330,10 +330,15 @@ impl ReceiverSession {
             return Ok(false);
         };
         let waited_ms = now.since(*resync.waits_since_ms.get_or_insert(now.uptime_ms));
-        let settled = endpoint
-            .replicas
-            .settled((number, end), |id, run| endpoint.view(id, run, number));
-        Ok(!may_switch(&endpoint.quorum, &settled, waited_ms))
+        let replicas = &endpoint.replicas;
+        let readiness = replicas.readiness((number, end), |id, run| endpoint.view(id, run, number));
+        let decision = replicas.decide(&endpoint.quorum, number, &readiness, waited_ms);
+        resync.is_postponed = decision == Decision::Postpone;
+        match decision {
+            Decision::Wait | Decision::Postpone => Ok(true),
+            Decision::Switch => Ok(false),
+            Decision::Restart => Err(StoreError::from(ResyncError::Missed).into()),
+        }
     }
 
     /// Discards the local state and switches all databases. Meanwhile a flag on disk marks the instance as unfinished.
@@ -394,6 +399,8 @@ impl ReceiverSession {
             Reason::Text(String::new())
         } else if all().all(|one| one.full.is_none()) {
             Reason::Queued(count)
+        } else if all().any(|one| one.is_postponed) {
+            Reason::Resyncing(count, Some(Delay::Voters))
         } else if all().filter_map(|it| it.full.as_ref()).any(slows_writers) {
             Reason::Resyncing(count, Some(Delay::Writers))
         } else {

@@ -91,6 +91,8 @@ pub(super) struct Resync {
     pub(super) lsn: Lsn,
     /// Uptime at which it first waited for replicas to prepare the switch.
     pub(super) waits_since_ms: Option<u64>,
+    /// Whether it waits to begin again, because no majority could repeat it.
+    pub(super) is_postponed: bool,
     begun: Now,
 }
 
@@ -108,6 +110,7 @@ impl Resync {
             bytes: 0,
             lsn: Lsn::ZERO,
             waits_since_ms: None,
+            is_postponed: false,
             begun: now,
         }
     }

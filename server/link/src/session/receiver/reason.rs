@@ -20,6 +20,8 @@ pub enum Delay {
     Writers,
     /// The replicas have not prepared it yet.
     Replicas,
+    /// No majority can repeat it.
+    Voters,
     /// The source's log has not outlasted the earlier attempts.
     Log {
         /// Number of this attempt.
@@ -34,6 +36,9 @@ impl std::fmt::Display for Delay {
                 f.write_str("writers are slowed until the merge has caught up with them")
             }
             Self::Replicas => f.write_str("waiting for the replicas to prepare the merge"),
+            Self::Voters => f.write_str(
+                "postponed, because too many voters cannot repeat the merge; their logs name the cause",
+            ),
             Self::Log { attempt } => write!(
                 f,
                 "attempt {attempt} in a row: the source's log has not lasted until this link caught up; if the \
