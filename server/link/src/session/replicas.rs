@@ -19,8 +19,15 @@ use crate::session::view::SharedView;
 const PATIENCE_MS: u64 = 10_000;
 /// Pauses before each new start for voters that have missed a step. The cause may last, as with a full volume.
 const RESTART_PAUSES_MS: [u64; 5] = [0, 5_000, 20_000, 60_000, 300_000];
+/// Number of new starts after which voters that keep missing steps get a full resync instead. Their log is too short.
+const MISSES_MAX: usize = 3;
 
-const PREPARATIONS: [Preparation; 3] = [Preparation::Absent, Preparation::Busy, Preparation::Ready];
+const PREPARATIONS: [Preparation; 4] = [
+    Preparation::Absent,
+    Preparation::Busy,
+    Preparation::Ready,
+    Preparation::Failed,
+];
 
 /// Appends the report of a replica.
 pub(super) fn encode_report(database: StoredDatabase, preparation: Preparation, out: &mut Vec<u8>) {
@@ -47,6 +54,8 @@ pub(super) enum Readiness {
     Busy,
     /// It has not kept all steps, for example because it has restarted. It would need a full resync.
     Missed,
+    /// It may be unable to take the merged state in any way.
+    Failed,
 }
 
 /// The next step of a primary whose own part of a merge is complete.
@@ -125,6 +134,7 @@ impl Replicas {
                 Preparation::Busy => Readiness::Busy,
                 Preparation::Ready => Readiness::Settled,
                 Preparation::Absent => Readiness::Missed,
+                Preparation::Failed => Readiness::Failed,
             };
             Some((id, readiness))
         };
@@ -147,13 +157,14 @@ impl Replicas {
         let is_patient =
             waited_ms < PATIENCE_MS && replicas.values().any(|it| *it == Readiness::Busy);
         let is_ready = has_majority(&[Readiness::Settled]);
-        let needs_missed = !has_majority(&[Readiness::Settled, Readiness::Busy])
-            && has_majority(&[Readiness::Settled, Readiness::Missed]);
-        if is_patient || !(is_ready || needs_missed) {
+        let is_stuck = !has_majority(&[Readiness::Settled, Readiness::Busy])
+            && has_majority(&[Readiness::Settled, Readiness::Missed, Readiness::Failed]);
+        if is_patient || !(is_ready || is_stuck) {
             return Decision::Wait;
         }
+        let could_resync = has_majority(&[Readiness::Settled, Readiness::Missed]);
         let mut restarts = self.restarts.lock();
-        if is_ready {
+        if is_ready || (could_resync && restarts.get(&database) >= Some(&MISSES_MAX)) {
             restarts.remove(&database);
             return Decision::Switch;
         }

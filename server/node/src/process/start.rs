@@ -354,13 +354,9 @@ fn serve(
         let binds = config.bind.iter().filter(|_| config.client_port() != 0);
         (io_threads(&config), binds.map(link).collect::<Vec<_>>())
     };
-    let inbox_polls = (0..threads)
-        .map(poll_with_inbox)
-        .collect::<std::io::Result<Vec<_>>>()?;
-    let inboxes: Vec<_> = inbox_polls
-        .iter()
-        .map(|(_, inbox)| Arc::clone(inbox))
-        .collect();
+    let inbox_polls = (0..threads).map(poll_with_inbox);
+    let inbox_polls = inbox_polls.collect::<std::io::Result<Vec<_>>>()?;
+    let inboxes: Vec<_> = inbox_polls.iter().map(|it| Arc::clone(&it.1)).collect();
     let server = Server::new(
         Arc::clone(instance),
         frontend,

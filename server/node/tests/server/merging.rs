@@ -177,7 +177,9 @@ fn a_merge_begins_again_if_both_replicas_have_restarted_within_it() {
     let holds = [east[1].hold("merge"), east[2].hold("merge")];
     connect(&east[0], &west);
     wait_for_reason(&east[0], "waiting for the replicas");
-    east[0].client().expect(&[("WAIT 2 0", "2")]);
+    for replica in &east[1..] {
+        converged(&east[0], replica);
+    }
     east[1..].iter_mut().for_each(Site::end);
     drop(holds);
     east[1..].iter_mut().for_each(Site::begin);

@@ -109,6 +109,9 @@ impl World {
             if self.instances[at].has_hidden_damage {
                 continue;
             }
+            // A merge that is dropped writes a last step.
+            self.links.retain(|link| link.receiver != at);
+            drop(self.instances[at].endpoint.paused.take_all());
             let before = (self.instances[at].held(), self.digest(at)?);
             for database in self.instances[at].databases() {
                 database.flush_all()?;

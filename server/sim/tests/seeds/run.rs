@@ -155,6 +155,9 @@ impl Run {
     fn healing_ms_max(&self) -> u64 {
         if self.worlds[0].sabotage == Sabotage::Without(Rule::FirstMap) {
             HEALING_MS_MAX / tier::stride() as u64
+        } else if self.worlds[0].settings.sizes.chunk_bytes <= 100 {
+            // The scan of a few long values then takes minutes, with one chunk in each step.
+            3 * HEALING_MS_MAX
         } else {
             HEALING_MS_MAX
         }

@@ -102,7 +102,7 @@ impl Stripe {
         }
         let key = part.key().to_vec();
         self.revise(scope, hash, &key, |object, origins| {
-            join(object, part, origins)
+            join(object, part, origins);
         });
     }
 

@@ -41,6 +41,8 @@ pub enum Preparation {
     Busy,
     /// It could switch in a moment.
     Ready,
+    /// It has given up, for example for lack of room. A full resync would probably fail too.
+    Failed,
 }
 
 /// The pieces that have arrived.
@@ -63,6 +65,8 @@ struct Repeated {
     database: Arc<Database>,
     /// The origin that writes its steps.
     origin: OriginIndex,
+    /// The result of [`records_of_others`] at the first step.
+    others: u64,
     pieces: Mutex<Pieces, order::MergePieces>,
     inbox: SharedInbox,
     /// `None` once it has ended.
@@ -72,6 +76,7 @@ struct Repeated {
 
 impl Repeated {
     fn new(database: &Arc<Database>, origin: OriginIndex) -> Self {
+        let others = records_of_others(&database.commit().history, origin);
         let inbox = Arc::new(Mutex::new(Inbox::new(database)));
         let work = Work {
             branch: Branch::new(database, &inbox),
@@ -80,6 +85,7 @@ impl Repeated {
         Self {
             database: Arc::clone(database),
             origin,
+            others,
             pieces: Mutex::default(),
             inbox,
             work: Mutex::new(Some(work)),
@@ -90,7 +96,7 @@ impl Repeated {
     fn take_piece(&self, number: u64, bytes: &[u8]) -> Result<(), StoreError> {
         let mut pieces = self.pieces.lock();
         // The record arrives again if it could not be appended.
-        if number < pieces.count {
+        if number < pieces.count || self.preparation.load() == Preparation::Failed {
             return Ok(());
         }
         if number > pieces.count {
@@ -113,10 +119,7 @@ impl Repeated {
     /// Whether the primary can no longer complete it.
     fn is_outdated(&self) -> bool {
         let commit = self.database.commit();
-        let history = &commit.history;
-        // Its first step may not be in the history yet.
-        let newest = history.newest_origin(history.named(self.origin).server_id);
-        let is_replaced = history.vv.high(self.origin) > 0 && newest != Some(self.origin);
+        let is_replaced = records_of_others(&commit.history, self.origin) > self.others;
         commit.own().is_some() || is_replaced || self.database.place().is_absent()
     }
 
@@ -179,10 +182,31 @@ impl Repeated {
         Ok(())
     }
 
+    /// Ends it, but keeps reporting the failure until the primary's last step.
+    fn give_up(&self, error: &StoreError) {
+        tracing::warn!(
+            error = error as &dyn std::error::Error,
+            database = self.database.number.0,
+            "cannot repeat the primary's merge; if the primary completes it, a full resync follows"
+        );
+        self.end();
+        self.preparation.store(Preparation::Failed);
+    }
+
     /// Removes its files, after the step of the preparation that may be running.
     fn end(&self) {
         *self.work.lock() = None;
+        *self.inbox.lock() = Inbox::new(&self.database);
     }
+}
+
+/// Returns the number of records by the other origins of the same group. It grows once another primary writes.
+fn records_of_others(history: &History, own: OriginIndex) -> u64 {
+    let group = history.named(own).server_id;
+    let rows = history.vv.rows();
+    let others =
+        rows.filter(|(index, _)| *index != own && history.named(*index).server_id == group);
+    others.map(|(_, row)| row.high).sum()
 }
 
 fn holds(history: &History, rows: &[(Origin, u64)]) -> bool {
@@ -235,7 +259,7 @@ impl RepeatedMerges {
                 if let Some(merge) = self.of(database, origin)
                     && let Err(error) = merge.take_piece(number, bytes)
                 {
-                    self.give_up(&merge, &error);
+                    merge.give_up(&error);
                 }
                 Ok(false)
             }
@@ -294,15 +318,6 @@ impl RepeatedMerges {
         self.0.lock().retain(|_, other| !Arc::ptr_eq(other, merge));
     }
 
-    fn give_up(&self, merge: &Arc<Repeated>, error: &StoreError) {
-        tracing::warn!(
-            error = error as &dyn std::error::Error,
-            database = merge.database.number.0,
-            "cannot repeat the primary's merge; a full resync will follow it"
-        );
-        self.remove(merge);
-    }
-
     fn all(&self) -> Vec<Arc<Repeated>> {
         self.0.lock().values().cloned().collect()
     }
@@ -318,7 +333,7 @@ impl RepeatedMerges {
             }
             match merge.prepare() {
                 Ok(is_busy) => has_more |= is_busy,
-                Err(error) => self.give_up(&merge, &error),
+                Err(error) => merge.give_up(&error),
             }
         }
         has_more

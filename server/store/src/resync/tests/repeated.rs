@@ -208,3 +208,23 @@ fn a_merge_that_began_before_a_promotion_starts_again() {
         Err(StoreError::Resync(ResyncError::Promoted))
     ));
 }
+
+#[test]
+fn a_replica_that_lacks_a_piece_reports_its_failure_until_the_primary_gives_up() {
+    let (a, b) = diverged(1);
+    let mut replica = Replica::of(&b);
+    let resync = scanned(&a, &b);
+    let (database, mut steps) = (&replica.site.database, 0);
+    replica.link.pump(database, u64::MAX, |record, map| {
+        steps += u32::from(has_merge_step(record));
+        if has_merge_step(record) && steps != 2 {
+            replica.merges.take_step(database, record, map).unwrap();
+        }
+        database.apply(record, map, &mut |_| {}).unwrap();
+    });
+    assert!(!replica.merges.prepare());
+    assert_eq!(replica.preparation(), Preparation::Failed);
+    drop(resync);
+    replica.follow(u64::MAX).unwrap();
+    assert!(replica.merges.is_empty());
+}
