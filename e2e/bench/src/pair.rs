@@ -76,11 +76,13 @@ impl<'s> Pair<'s> {
         }
         let mut replicas = Vec::new();
         let mut start = |own: usize, other: usize| -> Result<Server> {
+            // With its real port on its card, the other master would find a way around the proxy.
             let peer = format!(
                 "--double-master-server-id {} --double-master-ip 127.0.0.1 --double-master-port {} \
-                 --on-lost-place merge",
+                 --replica-announce-port {} --on-lost-place merge",
                 other + 1,
-                proxies[other].port()
+                proxies[other].port(),
+                proxies[own].port()
             );
             let mut group = start_group(settings, shape, (own + 1, ports[own]), &peer)?;
             replicas.extend(group.split_off(1));
@@ -190,15 +192,15 @@ impl<'s> Pair<'s> {
         Ok(())
     }
 
+    /// Waits until each replica follows the log, with as many keys as its master.
     fn wait_for_replicas(&self) -> Result<()> {
-        if self.replicas.is_empty() {
-            return Ok(());
-        }
-        for master in &self.masters {
-            wait_for("the replicas", self.settings.time_left(), || {
-                master
-                    .wait_for_replicas(2, Duration::from_secs(1))
-                    .map(Some)
+        let count = |server: &Server| key_count(&mut server.patient_client()?);
+        for (at, replica) in self.replicas.iter().enumerate() {
+            let master = &self.masters[2 * at / self.replicas.len()];
+            wait_for("a replica", self.settings.time_left(), || {
+                let links = Instance::at(replica.port()).status()?.links;
+                let follows = links.iter().any(|it| it.state == LinkState::Streaming);
+                Ok((follows && count(replica)? == count(master)?).then_some(()))
             })?;
         }
         Ok(())
@@ -281,6 +283,8 @@ fn start_group(
         if shape == Shape::Quorum {
             // A saturated machine must not move the primary during a measurement.
             words.extend(["--sync-voters", &voters, "--election-timeout", "60000"]);
+            // The first voter answers before the others have started.
+            words.extend(["--return-timeout", "0"]);
         }
         if port == primary {
             words.extend(peer.split(' '));
