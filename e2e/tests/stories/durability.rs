@@ -7,6 +7,7 @@ mod compaction;
 mod disk;
 mod kills;
 mod memory;
+mod removals;
 mod slow_reads;
 
 pub(crate) use bytes::flip;

@@ -17,6 +17,7 @@ pub mod pause;
 pub(crate) mod pause_guard;
 pub(crate) mod rate_limits;
 pub(crate) mod read_slots;
+pub(crate) mod removals;
 pub mod scripts;
 pub mod server;
 pub mod session;

@@ -25,6 +25,8 @@ pub(crate) use replace::is_replacement;
 pub use visit::GoesOn;
 pub(crate) use visit::Visit;
 
+pub(crate) use write::Extent;
+
 use crate::background::yield_core;
 use crate::counts::{Counts, TreeContents};
 use crate::error::StoreError;

@@ -31,6 +31,8 @@ const TABLES_PART: u64 = 128;
 const SLACK_BYTES: u64 = 64 << 10;
 /// Part of the reserve that a checkpoint does not get.
 const FLOOR_BYTES: u64 = 1 << 20;
+/// Part of that floor which they get after all, if less is free. It holds a small table that is rewritten.
+const LOAN_BYTES: u64 = 512 << 10;
 
 /// Least space that a copy of a database leaves free for the log and other files.
 pub const SPARE_BYTES: u64 = 64 << 20;
@@ -93,8 +95,7 @@ impl Reserve {
         self.table_bytes
             .store(table_bytes.unwrap_or(0), Ordering::Relaxed);
         if is_needed {
-            self.release(self.spare_bytes());
-            drop(self.fill(FLOOR_BYTES));
+            self.keep_floor();
             return self.set_short(true);
         }
         let _resizing = self.resizing.lock();
@@ -116,6 +117,20 @@ impl Reserve {
         } else if space.free_bytes < missing + size / 2 {
             self.set_short(true);
         }
+    }
+
+    /// Gives up all but the floor.
+    fn keep_floor(&self) {
+        let free_bytes = self
+            .disk
+            .space(&self.directory)
+            .map_or(u64::MAX, |it| it.free_bytes);
+        let available = free_bytes.saturating_add(self.held_bytes());
+        let floor = available
+            .saturating_sub(LOAN_BYTES)
+            .clamp(FLOOR_BYTES - LOAN_BYTES, FLOOR_BYTES);
+        self.release(self.held_bytes().saturating_sub(floor));
+        drop(self.fill(floor));
     }
 
     fn set_short(&self, is_short: bool) {

@@ -59,6 +59,7 @@ pub(crate) use old_roots::OldRoots;
 pub use page_cache::Bypass;
 pub(crate) use revision::Revision;
 pub(crate) use row_key::RowKey;
+pub(crate) use run_writer::table_bytes;
 pub(crate) use salvage::Salvage;
 pub(crate) use scope::ReadScope;
 pub use scrub::Pace;

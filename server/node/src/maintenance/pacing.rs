@@ -34,12 +34,6 @@ const REPLAY_COST_MAX: u64 = 2 << 20;
 const LOADED_COST: u64 = 4;
 /// Fraction of the largest cost that is always left to writers, because exceeding it only delays a restart.
 const REPLAY_ROOM_PART: u64 = 8;
-/// Size of the tombstones of a key, its stub and its expiry, as a multiple of the log of its removal.
-const TOMBSTONE_GROWTH: u64 = 3;
-/// Time over which removals may log the room that is left on a full volume.
-pub(super) const REMOVAL_TIME: Duration = Duration::from_secs(16);
-/// They never stop, because only more of them may make a compaction worthwhile.
-const REMOVAL_RATE_MIN: u64 = 16 << 10;
 
 /// The state of all databases at one check.
 #[derive(Debug, Clone, Copy, Default)]
@@ -168,13 +162,6 @@ impl Pacer {
         // A write takes space in the log and in the tree.
         limit(room as f64 / 2.0 / self.horizon().max(PURGE_TIME_MIN).as_secs_f64())
     }
-}
-
-/// Returns the rate of removals on a full volume. They take space until a checkpoint and a compaction have returned it, so
-/// they must leave room for both. `room` includes the spare part of the reserve.
-pub(super) fn rate_for_removals(room: u64, unsaved_log: u64, reserve_bytes: u64) -> u64 {
-    let needed = unsaved_log * TOMBSTONE_GROWTH + reserve_bytes / 2;
-    (room.saturating_sub(needed) / REMOVAL_TIME.as_secs()).max(REMOVAL_RATE_MIN)
 }
 
 /// Returns the rate for objects that exceed their budget although all clean ones were unloaded.
@@ -314,16 +301,6 @@ mod tests {
             [None, None, Some(576 * MIB), Some(64 * MIB), Some(0)]
         );
         assert_eq!(rate_for_excess(1, 0), Some(0));
-    }
-
-    #[test]
-    fn removals_leave_room_for_a_checkpoint_that_is_minutes_late() {
-        let reserve_bytes = 64 * MIB;
-        let mut logged = 0;
-        for _second in 0..300 {
-            logged += rate_for_removals(96 * MIB - logged, logged, reserve_bytes);
-        }
-        assert!((15 * MIB..22 * MIB).contains(&logged), "{logged} bytes");
     }
 
     #[test]

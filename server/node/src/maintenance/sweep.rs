@@ -9,6 +9,7 @@ mod replicas;
 
 use super::upkeep::checkpoint;
 use crate::notify::keyspace_events::Notifier;
+use crate::state::removals::RemovalRoom;
 use absence::Absence;
 pub use pass::SweepResult;
 use pass::{ExpiryPass, ReplicaSilence};
@@ -21,7 +22,7 @@ use tandem_instance::base::memory;
 use tandem_merge::Origin;
 use tandem_proto::{ServerId, StoredDatabase};
 use tandem_replication::Links;
-use tandem_store::Database;
+use tandem_store::{Database, Lsn};
 
 /// Intervals at which expired keys that could not be removed are checked again: the first applies after other members
 /// have made progress, the second in any case.
@@ -78,6 +79,8 @@ impl Sweeper {
             successors.extend(meta.siblings.iter().map(|it| it.instance_id.clone()));
         }
         let mut swept = SweepResult::default();
+        let mut room_bytes =
+            RemovalRoom::measure(instance).map_or(u64::MAX, RemovalRoom::for_expiry);
         self.hand = self.hand.wrapping_add(1);
         let mut databases: Vec<_> = instance.store.opened().collect();
         let first = self.hand % databases.len().max(1);
@@ -91,6 +94,7 @@ impl Sweeper {
             if let Some(links) = links {
                 replicas.update(links, database, &successors);
             }
+            let log_begun = database.last_record();
             let pass = ExpiryPass {
                 database,
                 notifier,
@@ -101,6 +105,7 @@ impl Sweeper {
                 now: instance.clock.now(),
                 absence_ms: absence.as_millis() as u64,
                 dirty_bytes_max,
+                log_end: Lsn(log_begun.0.saturating_add(room_bytes)),
                 is_writer: instance.is_writable(),
                 is_replaced: instance.tenure.is_replaced(),
                 silence,
@@ -116,6 +121,8 @@ impl Sweeper {
             end += spent;
             // Writes all records with one system call.
             let flushed = if expired.wrote {
+                room_bytes =
+                    room_bytes.saturating_sub(database.last_record().bytes_since(log_begun));
                 database.flush_all()
             } else {
                 Ok(())

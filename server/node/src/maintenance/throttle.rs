@@ -1,9 +1,8 @@
 //! Sets the write rate after each check of the memory: the lowest that memory, volume, replay, compaction, eviction and
 //! merges allow.
 
-use super::pacing::{
-    Pacer, REMOVAL_TIME, Sample, rate_for_eviction, rate_for_excess, rate_for_removals,
-};
+use super::pacing::{Pacer, Sample, rate_for_eviction, rate_for_excess};
+use crate::state::removals::{REMOVAL_TIME, RemovalRoom};
 use std::time::{Duration, Instant};
 use tandem_instance::Instance;
 use tandem_instance::base::log_limiter::LogLimiter;
@@ -80,7 +79,7 @@ impl Throttle {
             for_compaction,
             for_space,
         ]);
-        let for_removals = rate_on_full_volume(instance, found.space);
+        let for_removals = rate_on_full_volume(instance);
         let for_disk = lowest([for_disk.map(|rate| rate.max(RATE_MIN)), for_removals]);
 
         let is_low = |rate: Option<u64>| rate.is_some_and(|rate| rate < NOTED_RATE);
@@ -148,14 +147,11 @@ impl Throttle {
 }
 
 /// Returns the rate while only removals are accepted.
-fn rate_on_full_volume(instance: &Instance, space: Space) -> Option<u64> {
-    let reserve = instance.reserve.get()?;
-    if !reserve.is_short() || !instance.is_writable() {
-        return None;
-    }
-    let room = space.free_bytes.saturating_add(reserve.spare_bytes());
-    let unsaved_log = instance.store.opened().map(|it| it.unsaved_log()).sum();
-    Some(rate_for_removals(room, unsaved_log, reserve.bytes(space)))
+fn rate_on_full_volume(instance: &Instance) -> Option<u64> {
+    let room = instance
+        .is_short_of_space()
+        .then(|| RemovalRoom::measure(instance))?;
+    room.map(RemovalRoom::rate)
 }
 
 fn lowest<const N: usize>(rates: [Option<u64>; N]) -> Option<u64> {

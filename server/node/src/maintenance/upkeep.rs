@@ -61,16 +61,17 @@ pub fn checkpoint(instance: &Instance, database: &Arc<Database>) {
     if !database.is_ready_for_checkpoint() || !point.is_open() {
         return;
     }
+    let is_short = instance.is_short_of_space();
     let writing = Arc::clone(database);
     let shared_point = point.clone();
     let started = std::thread::Builder::new()
         .name("tandem-checkpoint".to_owned())
         .spawn(move || {
             lower_priority();
-            write_checkpoint(&writing, &shared_point);
+            write_checkpoint(&writing, &shared_point, is_short);
         });
     if started.is_err() {
-        write_checkpoint(database, point);
+        write_checkpoint(database, point, is_short);
     }
 }
 
@@ -96,6 +97,7 @@ impl Checkpoints {
         databases: impl Iterator<Item = &'d Arc<Database>>,
     ) {
         let point = instance.work(Task::Checkpoint).hold_point();
+        let is_short = instance.is_short_of_space();
         let waiting = databases.filter(|one| one.is_ready_for_checkpoint());
         *self.queue.lock() = waiting.cloned().collect();
         for _ in Arc::strong_count(&self.queue)..=Self::THREADS {
@@ -106,11 +108,11 @@ impl Checkpoints {
             let started = thread.spawn(move || {
                 lower_priority();
                 std::iter::from_fn(next)
-                    .for_each(|database| write_checkpoint(&database, &shared_point));
+                    .for_each(|database| write_checkpoint(&database, &shared_point, is_short));
             });
             if started.is_err() {
                 let first = self.queue.lock().pop_front();
-                first.inspect(|database| write_checkpoint(database, point));
+                first.inspect(|database| write_checkpoint(database, point, is_short));
             }
         }
     }
@@ -122,9 +124,9 @@ impl Drop for Checkpoints {
     }
 }
 
-fn write_checkpoint(database: &Database, point: &HoldPoint) {
+fn write_checkpoint(database: &Database, point: &HoldPoint, is_short: bool) {
     let Some(_step) = point.begin() else { return };
-    if let Err(error) = database.checkpoint() {
+    if let Err(error) = database.advance_checkpoint(is_short) {
         tracing::warn!(
             error = &error as &dyn std::error::Error,
             database = database.number.0,

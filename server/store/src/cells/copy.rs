@@ -122,6 +122,18 @@ impl Cells {
         run.early.extract_if(.., is_here).collect()
     }
 
+    /// Leaves a slice out of the run, unless the run has taken one of its keys early. Returns whether it did.
+    pub(super) fn skip(&self, id: SliceId) -> bool {
+        let _stripe = self.lock_stripe(id.stripe);
+        let mut copies = self.copies.lock();
+        let run = copies.run.as_mut().expect("a run is being written");
+        let has_early = run.early.iter().any(|one| SliceId::of(one.hash) == id);
+        if !has_early {
+            run.passed = Some(id);
+        }
+        !has_early
+    }
+
     /// Notes before a replay which records' copies the tree has.
     pub(crate) fn restore_copies(&self, applied: Vec<Dot>) {
         self.copies.lock().applied = applied.into_iter().collect();

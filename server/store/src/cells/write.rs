@@ -19,6 +19,7 @@ use crate::lsn::AtomicLsn;
 use crate::span::Span;
 use crate::stripe::{Changes, LARGE_BYTES, Stripe, begin_flush};
 use crate::tree::{IndexEdits, ReadScope, Stubs, Summary, Tree, read_due};
+use lsm_tree::Slice;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::Origins;
@@ -26,6 +27,17 @@ use tandem_merge::Origins;
 /// A string gets a stub from this fraction of the size of a large collection on, by default 512 bytes. The stubs of
 /// shorter ones would not stay in memory when the values do not.
 const STUB_DIVISOR: usize = 128;
+
+/// Largest size of an object's rows, as a multiple of its memory. Its stub and the index by time repeat its key.
+const ROWS_GROWTH: u64 = 3;
+
+/// The dirty objects that a run has written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Extent {
+    Whole,
+    /// Only those of the first slices, so the log is still needed.
+    Part,
+}
 
 impl Cells {
     /// Writes all dirty objects to the tree in one sorted run. They stay marked [`flags::FLUSHING`] until
@@ -39,9 +51,28 @@ impl Cells {
         last_record: &AtomicLsn,
         seal: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
+        self.ingest_part(tree, counts, (last_record, u64::MAX), seal)
+            .map(drop)
+    }
+
+    /// Like [`Cells::ingest_dirty`], but takes no further slice once the run may have `bytes_max`.
+    pub(crate) fn ingest_part(
+        &self,
+        tree: &Arc<Tree>,
+        counts: &mut Counts,
+        (last_record, bytes_max): (&AtomicLsn, u64),
+        seal: impl FnOnce() -> Result<(), StoreError>,
+    ) -> Result<Extent, StoreError> {
         let mut leaves = Leaves::default();
         tree.pages().reset_changed();
         let copies = self.begin_run();
+        // A run that lists a copy must have its source and its target.
+        let mut room_bytes = if copies.is_empty() {
+            bytes_max
+        } else {
+            u64::MAX
+        };
+        let mut extent = Extent::Whole;
         let mut index_state = None;
         let result = tree.ingest(|scope, sink| {
             let mut stubs = Stubs::new(tree, self.large_bytes / STUB_DIVISOR);
@@ -49,7 +80,12 @@ impl Cells {
             let mut arena = Vec::new();
             let mut spans: Vec<Span> = Vec::new();
             for id in SliceId::all() {
-                let (grown, changes) = self.take_dirty(scope, id, &mut arena, &mut spans);
+                if room_bytes == 0 && self.skip(id) {
+                    extent = Extent::Part;
+                    continue;
+                }
+                let (grown, changes, bytes) = self.take_dirty(scope, id, &mut arena, &mut spans);
+                room_bytes = room_bytes.saturating_sub(ROWS_GROWTH * bytes as u64);
                 *counts += grown;
                 for span in &spans {
                     for former in changes.former_of(span.hash) {
@@ -59,15 +95,7 @@ impl Cells {
                 if !changes.is_empty() {
                     self.taken.lock().push((id, changes));
                 }
-                spans
-                    .sort_unstable_by(|a, b| (a.hash, a.key(&arena)).cmp(&(b.hash, b.key(&arena))));
-                let run: Vec<_> = spans.drain(..).map(|span| span.detach(&arena)).collect();
-                arena.clear();
-                if arena.capacity() > LARGE_BYTES {
-                    // The tree takes another copy of a large object while it writes it.
-                    arena = Vec::new();
-                }
-                for (span, key, mut state) in run {
+                for (span, key, mut state) in detach_sorted(&mut spans, &mut arena) {
                     if span.was_paged {
                         leaves.replace(scope, tree, span.hash, &key)?;
                     }
@@ -115,17 +143,18 @@ impl Cells {
             *counts += self.end_run();
             self.redirty(0);
         }
-        result
+        result.map(|()| extent)
     }
 
-    /// Takes snapshots of the dirty objects in a slice. Returns the change of the tree's counts, and the changed keys.
+    /// Takes snapshots of the dirty objects in a slice. Returns the change of the tree's counts, the changed keys, and
+    /// the size of the objects.
     fn take_dirty(
         &self,
         scope: &ReadScope,
         id: SliceId,
         arena: &mut Vec<u8>,
         spans: &mut Vec<Span>,
-    ) -> (Counts, Changes) {
+    ) -> (Counts, Changes, usize) {
         yield_core();
         let has_many = self.lock_stripe(id.stripe).has_many_changes(id.slice);
         if has_many {
@@ -161,7 +190,7 @@ impl Cells {
         }
         stripe.unsaved.drop_dirty(cleaned);
         stripe.unsaved.flushing += cleaned;
-        (grown, changes)
+        (grown, changes, cleaned)
     }
 
     /// Completes [`Cells::ingest_dirty`], after which its objects can be unloaded.
@@ -202,6 +231,18 @@ impl Cells {
             unsaved.copied = 0;
         }
     }
+}
+
+/// Empties the spans and their arena. Returns each span with its key and state, in the order of the tree.
+fn detach_sorted(spans: &mut Vec<Span>, arena: &mut Vec<u8>) -> Vec<(Span, Slice, Option<Slice>)> {
+    spans.sort_unstable_by(|a, b| (a.hash, a.key(arena)).cmp(&(b.hash, b.key(arena))));
+    let rows = spans.drain(..).map(|span| span.detach(arena)).collect();
+    arena.clear();
+    if arena.capacity() > LARGE_BYTES {
+        // The tree takes another copy of a large object while it writes it.
+        *arena = Vec::new();
+    }
+    rows
 }
 
 #[cfg(test)]

@@ -8,21 +8,38 @@
 //! 4 manifest: tree, P, history at P           ← commit point
 //! ```
 //!
-//! Replay from P over newer cells is harmless because effects are absolute (rule 2).
+//! Replay from P over newer cells is harmless because effects are absolute (rule 2). For the same reason, a checkpoint
+//! that lacks room can write one range of keys at a time, without step 4, while compaction frees what they replace.
 
 use super::Database;
 use super::upkeep::Upkeep;
+use crate::cells::Extent;
 use crate::counts::Counts;
+use crate::disk::Space;
 use crate::error::StoreError;
 use crate::lsn::Lsn;
 use crate::manifest::Manifest;
-use crate::tree::Tree;
+use crate::tree::{Tree, table_bytes};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Shortest pause after a failed checkpoint. Each attempt encodes all dirty objects, so a long one rests for longer.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Pause after a part, in which compaction finds its garbage.
+const PART_PAUSE: Duration = Duration::from_millis(150);
+/// Fraction of the room that a part may take. Compaction needs the rest.
+const PART_OF_ROOM: u64 = 4;
+
+/// The result of an attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Written {
+    Whole,
+    Part,
+    /// A flush has replaced the tree.
+    Overtaken,
+}
 
 /// Size of a flushed tree that is worth a checkpoint, which removes it.
 const FLUSHED_BYTES_MIN: u64 = 256 << 10;
@@ -103,7 +120,7 @@ impl Database {
         saved.is_some_and(|keys| self.cells.keys() < keys)
     }
 
-    /// Whether the last checkpoint has failed because the volume is full.
+    /// Whether the last checkpoint has failed or was partial, because the volume is full.
     pub fn lacks_room(&self) -> bool {
         self.lacks_room.load(Ordering::Acquire)
     }
@@ -125,16 +142,47 @@ impl Database {
 
     /// Writes a checkpoint. Returns false if a flush replaced the tree meanwhile; the caller should then retry.
     pub fn checkpoint(&self) -> Result<bool, StoreError> {
+        Ok(self.attempt_checkpoint(u64::MAX)? == Written::Whole)
+    }
+
+    /// Writes a checkpoint. If the volume `is_short` of space or the last one has [lacked room](Self::lacks_room), writes
+    /// only as much of it as leaves room for compaction.
+    pub fn advance_checkpoint(&self, is_short: bool) -> Result<(), StoreError> {
+        let frees_tree = !self.retired.lock().is_empty();
+        if frees_tree || !(is_short || self.lacks_room()) {
+            return self.checkpoint().map(drop);
+        }
+        let space = self.disk.space(&self.directory).unwrap_or(Space::UNBOUNDED);
+        let rewrite_bytes = 2 * table_bytes(space, self.cells.tree().disk_bytes());
+        let bytes_max = space.free_bytes.saturating_sub(rewrite_bytes) / PART_OF_ROOM;
+        let is_compacting =
+            self.compaction_report().pending_bytes > 0 && self.compaction_stall().is_none();
+        if is_compacting && bytes_max < rewrite_bytes {
+            return Ok(());
+        }
+        // Without any room, a small checkpoint may still free the log.
+        let bytes_max = if bytes_max == 0 { u64::MAX } else { bytes_max };
+        self.attempt_checkpoint(bytes_max).map(drop)
+    }
+
+    /// Writes a run of about `bytes_max` at most, and a manifest if it has all changes.
+    fn attempt_checkpoint(&self, bytes_max: u64) -> Result<Written, StoreError> {
         let mut upkeep = self.upkeep.lock();
         let begun = Instant::now();
         let is_forced = self.needs_checkpoint.swap(false, Ordering::AcqRel);
-        let done = self.write_checkpoint(&mut upkeep, is_forced, || self.await_commit());
-        if is_forced && !matches!(done, Ok(true)) {
+        let done = self.write_run(&mut upkeep, is_forced, bytes_max, || self.await_commit());
+        if is_forced && !matches!(done, Ok(Written::Whole)) {
             self.needs_checkpoint.store(true, Ordering::Release);
         }
-        let pause = RETRY_PAUSE.max(begun.elapsed() * 4);
-        upkeep.rests_until = done.is_err().then(|| Instant::now() + pause);
-        let lacks_room = done.as_ref().is_err_and(StoreError::is_out_of_space);
+        let (pause, lacks_room) = match &done {
+            Ok(Written::Whole | Written::Overtaken) => (None, false),
+            Ok(Written::Part) => (Some(PART_PAUSE), true),
+            Err(error) => (
+                Some(RETRY_PAUSE.max(begun.elapsed() * 4)),
+                error.is_out_of_space(),
+            ),
+        };
+        upkeep.rests_until = pause.map(|it| Instant::now() + it);
         self.lacks_room.store(lacks_room, Ordering::Release);
         done
     }
@@ -154,6 +202,16 @@ impl Database {
         is_forced: bool,
         delay: impl FnOnce(),
     ) -> Result<bool, StoreError> {
+        Ok(self.write_run(upkeep, is_forced, u64::MAX, delay)? == Written::Whole)
+    }
+
+    fn write_run(
+        &self,
+        upkeep: &mut Upkeep,
+        is_forced: bool,
+        bytes_max: u64,
+        delay: impl FnOnce(),
+    ) -> Result<Written, StoreError> {
         let ((replay_from, serve_from), history, stamp, tree, retired) = {
             // A flush holds all stripes from appending its record until it has replaced the tree. Locking one stripe
             // therefore gives the tree that belongs to this LSN, so a tree is always older than any flush that is
@@ -177,7 +235,7 @@ impl Database {
         // Dead contributions are dropped without a record, so objects can be dirty although the log has not grown.
         let is_clean = || self.cells.memory().1.dirty == 0;
         if replay_from == upkeep.replay_from && !upkeep.tree_changed && !is_forced && is_clean() {
-            return Ok(true);
+            return Ok(Written::Whole);
         }
         self.check_complete()?;
         let seal = || {
@@ -186,16 +244,22 @@ impl Database {
             self.options.conflicts.save();
             self.persist_log().map(|()| delay())
         };
-        let (counts, last_record) = (&mut upkeep.tree_counts, &self.point.last_record);
-        let ingested = self.cells.ingest_dirty(&tree, counts, last_record, seal);
+        let (counts, bounds) = (
+            &mut upkeep.tree_counts,
+            (&self.point.last_record, bytes_max),
+        );
+        let ingested = self.cells.ingest_part(&tree, counts, bounds, seal);
         if !Arc::ptr_eq(&tree, &self.cells.tree()) {
             // Writes after the flush went to the tree that was removed.
             self.cells.redirty_flushed();
             upkeep.tree_counts = Counts::default();
             upkeep.tree_changed = true;
-            return ingested.map(|()| false);
+            return ingested.map(|_| Written::Overtaken);
         }
-        ingested?;
+        if ingested? == Extent::Part {
+            self.cells.flushed();
+            return Ok(Written::Part);
+        }
         let manifest = Manifest {
             tree: tree.name(),
             replay_from,
@@ -210,6 +274,9 @@ impl Database {
         self.cells.flushed();
         self.cells.forget_copies(&manifest.history.vv);
         self.manifest_stored(upkeep, &tree, replay_from);
-        Ok(true)
+        Ok(Written::Whole)
     }
 }
+
+#[cfg(test)]
+mod tests;

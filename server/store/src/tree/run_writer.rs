@@ -35,7 +35,7 @@ const SMALL_TREE_TABLE_BYTES: u64 = 4 << 20;
 const TABLES_PER_TREE: u64 = 256;
 
 /// Returns the size at which a table ends.
-pub(super) fn table_bytes(space: Space, tree_bytes: u64) -> u64 {
+pub(crate) fn table_bytes(space: Space, tree_bytes: u64) -> u64 {
     let for_volume = space.total_bytes / TABLES_PER_VOLUME;
     let for_tree = SMALL_TREE_TABLE_BYTES.max(tree_bytes / TABLES_PER_TREE);
     for_volume

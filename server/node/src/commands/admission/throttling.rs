@@ -4,6 +4,7 @@ use super::denial::Denial;
 use super::pause::{is_writing_script, runs_any};
 use crate::commands::context::Context;
 use crate::commands::step::Request;
+use crate::state::removals::RemovalRoom;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use tandem_instance::base::machine::uptime_ms;
@@ -14,6 +15,14 @@ const REJECTED: Refusal = Refusal::fixed(
     Code::TryAgain,
     "the limit of write-throttling or read-throttling is reached; send fewer commands",
 );
+
+const TOO_LARGE: Refusal = Refusal::fixed(
+    Code::Misconf,
+    "the volume is too full to log a command of this size; remove fewer keys at a time",
+);
+
+/// Number of words up to which a removal fits into the log of a full volume.
+const FEW_WORDS: usize = 4;
 
 /// Applies the write rate that the store can sustain, and then the configured limits.
 #[inline]
@@ -30,10 +39,27 @@ pub(super) fn check(context: &mut Context<'_>, request: Request<'_>) -> Result<(
     {
         return Err(Denial::Throttled);
     }
+    if request.args.len() > FEW_WORDS && server.instance.is_short_of_space() {
+        check_room(server, request)?;
+    }
     if server.rate_limits.is_active() || context.session.activity.penalty.is_some() {
         check_limits(context, request)?;
     }
     Ok(())
+}
+
+/// Refuses a removal whose record would leave no room to free the volume.
+#[cold]
+fn check_room(server: &Server, request: Request<'_>) -> Result<(), Denial> {
+    let spec = request.spec();
+    if !spec.is_write() || spec.flags.contains(Flags::DENYOOM) {
+        return Ok(());
+    }
+    let bytes: u64 = request.args.iter().map(|word| word.len() as u64).sum();
+    match RemovalRoom::measure(&server.instance) {
+        Some(room) if bytes > room.for_command() => Err(TOO_LARGE.into()),
+        _ => Ok(()),
+    }
 }
 
 #[cold]

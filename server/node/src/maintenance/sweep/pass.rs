@@ -16,7 +16,7 @@ use tandem_merge::{EffectWriter, Object, Objects, Origin, Stamp};
 use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::database::{Commit, Ended, Found, Garbage};
 use tandem_store::hash::{STRIPES, hash_key};
-use tandem_store::{Access, Database, StoreError};
+use tandem_store::{Access, Database, Lsn, StoreError};
 
 /// Number of keys that one record removes.
 const BATCH_KEYS: usize = 64;
@@ -79,6 +79,8 @@ pub(super) struct ExpiryPass<'a> {
     pub(super) absence_ms: u64,
     /// Size of the loaded and changed objects above which no more keys are loaded until a checkpoint has succeeded.
     pub(super) dirty_bytes_max: usize,
+    /// Position of the log at which the volume has no room for more removals.
+    pub(super) log_end: Lsn,
     pub(super) is_writer: bool,
     /// Whether this writer knows of a newer primary in its group.
     pub(super) is_replaced: bool,
@@ -99,6 +101,10 @@ impl ExpiryPass<'_> {
     ) -> Result<(), StoreError> {
         for step in 0..STRIPES {
             loop {
+                if !self.has_room() {
+                    self.database.note_round(self.now, false);
+                    return Ok(());
+                }
                 let found = self.database.look((hand + step) % STRIPES, self.now);
                 if found.is_empty() {
                     break;
@@ -132,6 +138,9 @@ impl ExpiryPass<'_> {
             Garbage::Leftovers
         };
         while Instant::now() < end {
+            if !self.has_room() {
+                return Ok(());
+            }
             let Some(found) = self.database.look_on_disk(self.now, garbage) else {
                 return Ok(());
             };
@@ -139,6 +148,10 @@ impl ExpiryPass<'_> {
         }
         swept.is_behind = true;
         Ok(())
+    }
+
+    fn has_room(&self) -> bool {
+        !self.is_writer || self.database.last_record() < self.log_end
     }
 
     /// Removes keys if possible. After an error, they are checked again later.
@@ -430,6 +443,7 @@ mod tests {
                 now: stamp_of_ms(passed_ms),
                 absence_ms: 1_000,
                 dirty_bytes_max: 0,
+                log_end: Lsn::MAX,
                 is_writer: true,
                 is_replaced,
                 silence: ReplicaSilence {

@@ -52,6 +52,8 @@ pub(super) struct Situation<'s> {
     is_tight: bool,
     /// Space that compaction may use.
     room_bytes: u64,
+    /// Space that a rewrite may use. It returns more than it takes, and the log has the reserve meanwhile.
+    rewrite_room_bytes: u64,
     table_bytes: u64,
     step_bytes: u64,
 }
@@ -98,6 +100,7 @@ impl<'s> Situation<'s> {
             garbage_bytes_max: allowed.max(least),
             is_tight,
             room_bytes,
+            rewrite_room_bytes: space.free_bytes - space.free_bytes / 8,
             table_bytes,
             step_bytes: ((room_bytes as f64 * share) as u64 / 4)
                 .min(STEP_BYTES_MAX)
@@ -333,7 +336,11 @@ impl<'s> Situation<'s> {
             let needed_bytes = used[&id].min(live_bytes + 4 * self.samples.spacing());
             let freed_bytes = piece.guide.bytes() - live_bytes;
             let is_worthwhile = freed_bytes > piece.guide.bytes() / REWRITE_PART;
-            (is_worthwhile && needed_bytes < self.room_bytes).then_some((freed_bytes, run, piece))
+            (is_worthwhile && needed_bytes < self.rewrite_room_bytes).then_some((
+                freed_bytes,
+                run,
+                piece,
+            ))
         });
         let (_, run, piece) = rewrites.max_by_key(|(freed_bytes, ..)| *freed_bytes)?;
         Some(self.rewrite(run, piece))

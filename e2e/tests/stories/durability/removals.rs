@@ -1,0 +1,98 @@
+//! Removing data frees a full volume, in any amount and by any means.
+
+use std::ops::Range;
+
+use anyhow::{Context as _, Result, ensure};
+use tandem_e2e::client::wait_for;
+use tandem_e2e::story::{Instance, Server, Story, ports};
+
+use super::disk::on_small_disk;
+use crate::stage::{TIMEOUT, noise};
+
+/// Number of keys in one write.
+const BATCH: usize = 500;
+
+/// Long names make removals expensive.
+fn names(batches: Range<usize>) -> Vec<String> {
+    let numbers = batches.start * BATCH..batches.end * BATCH;
+    let name = |number: usize| {
+        let mut random = fastrand::Rng::with_seed(number as u64);
+        std::iter::repeat_with(|| random.alphanumeric())
+            .take(200)
+            .collect()
+    };
+    numbers.map(name).collect()
+}
+
+fn start(options: &[(&str, &str)]) -> Result<Server> {
+    let mut server = Server::prepare(ports::free()?, options)?;
+    on_small_disk(&mut server)?;
+    server.start_again()?;
+    Ok(server)
+}
+
+/// Writes keys with these options of `SET` until the volume is full. Returns the number of batches.
+fn fill(instance: Instance, options: &[&str]) -> Result<usize> {
+    let mut connection = instance.connect()?;
+    let first_refused = (0..1_000).find(|batch| {
+        let mut pipeline = redis::pipe();
+        for name in names(*batch..batch + 1) {
+            pipeline.cmd("SET").arg(name).arg(noise(400)).arg(options);
+        }
+        pipeline.exec(&mut connection).is_err()
+    });
+    first_refused.context("the volume does not fill")
+}
+
+fn delete(instance: Instance, batches: Range<usize>) -> redis::RedisResult<()> {
+    let mut connection = instance.connect().expect("the server runs");
+    connection.set_read_timeout(Some(2 * TIMEOUT))?;
+    redis::cmd("DEL").arg(names(batches)).exec(&mut connection)
+}
+
+/// Waits until a write of some MB is accepted, which only the removals can have made room for.
+fn wait_for_room(instance: Instance) -> Result<()> {
+    let value = noise(1 << 20);
+    for key in 0..8 {
+        wait_for("room for a write", 4 * TIMEOUT, || {
+            instance
+                .ask::<()>(&["SET", &format!("new:{key}"), &value])
+                .map(Some)
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn a_burst_of_deletes_frees_a_full_volume() -> Result<()> {
+    let _story = Story::begin();
+    let server = start(&[])?;
+    let instance = server.instance();
+    let batches = fill(instance, &[])?;
+    // A command whose record would take the room for compaction is refused.
+    for large in [0..batches / 2, 0..16, 0..8, 0..4] {
+        if let Err(error) = delete(instance, large) {
+            ensure!(error.code() == Some("MISCONF"), error);
+        }
+    }
+    for batch in 0..batches / 2 {
+        delete(instance, batch..batch + 1)?;
+    }
+    wait_for_room(instance)
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn keys_that_expire_together_free_a_full_volume() -> Result<()> {
+    let _story = Story::begin();
+    let server = start(&[("enable-debug-command", "yes")])?;
+    let instance = server.instance();
+    let expiry = tandem_support::hold::Hold::begin(instance.address(), "expiry")?;
+    fill(instance, &["PX", "2000"])?;
+    drop(expiry);
+    wait_for_room(instance)?;
+    wait_for("the removal of all keys", 4 * TIMEOUT, || {
+        Ok((instance.keys()? == 8).then_some(()))
+    })
+}
