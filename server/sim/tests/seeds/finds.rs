@@ -110,7 +110,7 @@ fn each_fault_of_the_shell_is_found() {
 fn each_of_these_rules_is_needed() {
     for (rule, known) in [
         (Rule::Idempotence, expect!["10"]),
-        (Rule::Contexts, expect!["790"]),
+        (Rule::Contexts, expect!["692"]),
         (Rule::Watermarks, expect!["30"]),
     ] {
         println!("without {rule:?}");
