@@ -78,12 +78,19 @@ struct Replica {
     preparations: BTreeMap<StoredDatabase, Preparation>,
 }
 
+/// How often in a row the merge of a database has begun again for the replicas.
+#[derive(Debug, Default)]
+struct Restarts {
+    count: usize,
+    /// The latest ones among them, for which no voter had failed.
+    misses: usize,
+}
+
 /// The replicas that are linked to this instance.
 #[derive(Debug, Default)]
 pub(crate) struct Replicas {
     linked: Mutex<BTreeMap<InstanceId, Replica>>,
-    /// How often in a row the merge of each database has begun again for them.
-    restarts: Mutex<BTreeMap<StoredDatabase, usize>>,
+    restarts: Mutex<BTreeMap<StoredDatabase, Restarts>>,
 }
 
 impl Replicas {
@@ -163,16 +170,17 @@ impl Replicas {
             return Decision::Wait;
         }
         let could_resync = has_majority(&[Readiness::Settled, Readiness::Missed]);
-        let mut restarts = self.restarts.lock();
-        if is_ready || (could_resync && restarts.get(&database) >= Some(&MISSES_MAX)) {
-            restarts.remove(&database);
+        let mut all = self.restarts.lock();
+        let restarts = all.entry(database).or_default();
+        if is_ready || (could_resync && restarts.misses >= MISSES_MAX) {
+            all.remove(&database);
             return Decision::Switch;
         }
-        let count = restarts.entry(database).or_default();
-        if waited_ms < RESTART_PAUSES_MS[(*count).min(RESTART_PAUSES_MS.len() - 1)] {
+        if waited_ms < RESTART_PAUSES_MS[restarts.count.min(RESTART_PAUSES_MS.len() - 1)] {
             return Decision::Postpone;
         }
-        *count += 1;
+        restarts.count += 1;
+        restarts.misses = if could_resync { restarts.misses + 1 } else { 0 };
         Decision::Restart
     }
 }

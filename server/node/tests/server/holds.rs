@@ -94,7 +94,7 @@ fn a_step_that_another_client_withdraws_is_an_error() {
 fn an_unknown_task_is_refused_with_the_known_ones() {
     let site = Site::start(&[]);
     let refusal = "ERR unknown task; use one of audit, checkpoint, compaction, dial, eviction, expiry, full-resync, \
-                   heartbeat, purge, scrub, unload";
+                   heartbeat, merge, purge, scrub, unload";
     site.client().expect(&[
         ("DEBUG HOLD sweep", refusal),
         ("DEBUG STEP sweep", refusal),
