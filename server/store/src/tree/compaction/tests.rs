@@ -266,7 +266,8 @@ fn a_stall_is_reported_until_there_is_room_and_the_tree_still_opens() {
     for round in 0..260 {
         subject.write([0, round], 0);
     }
-    subject.volume_bytes = subject.used_bytes();
+    // Not even the smallest table can be rewritten.
+    subject.volume_bytes = subject.used_bytes() + 1;
     subject.compact();
     let stall = subject.tree.compaction_stall();
     assert_eq!(stall.unwrap(), "the volume has too little free space");
