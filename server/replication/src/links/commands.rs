@@ -128,14 +128,17 @@ impl Links {
         let is_unchanged = instance.meta().follow.as_ref() == Some(&target);
         instance.follow(epoch, target)?;
         instance.elections.is_barred.store(false, Ordering::SeqCst);
+        let term = instance.quorum.promised();
         for dial in dialer::adjust(&self.shared) {
+            let is_repeated = std::mem::replace(&mut *dial.ordered_term.lock(), term) == term;
             // The same primary has begun a new term, and waits for this voter.
-            let is_awaited = is_unchanged && instance.quorum.promised().epoch == epoch;
+            let is_awaited = is_unchanged && term.epoch == epoch;
             if !is_awaited || dial.status().state != LinkState::Connecting {
                 continue;
             }
-            // Both the elector and a command may name the winner, and the second must not abort the handshake.
-            if instance.quorum.is_bound() {
+            // Both the elector and a command may name the winner, and a leader repeats its order until the link is up.
+            // Neither must abort the handshake.
+            if instance.quorum.is_bound() || is_repeated {
                 dial.retry_wanted.notify_one();
             } else {
                 dialer::begin(&dial, &self.shared);

@@ -11,6 +11,7 @@ use tandem_link::freshness::{CURRENT_MS, Scope, Source, Standing};
 use tandem_link::receiver::{Delay, Reason};
 use tandem_link::{FullMode, Welcome};
 use tandem_lock::{Mutex, order};
+use tandem_proto::status::quorum::Term;
 use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
@@ -88,6 +89,8 @@ pub struct Upstream {
     pub(crate) by_hand: AtomicBool,
     /// Ends the pause before the next attempt.
     pub(crate) retry_wanted: Arc<Notify>,
+    /// The promised term at the last order to follow this source.
+    pub(crate) ordered_term: Mutex<Term, order::Innermost>,
     shown: Mutex<ReportedState>,
     pub(crate) counts: Arc<LinkCounts>,
     /// Uptime in milliseconds at the last message of the source; 0 for none.
@@ -162,6 +165,7 @@ impl Upstream {
             refill: Mutex::new(None),
             by_hand: AtomicBool::new(false),
             retry_wanted: Arc::default(),
+            ordered_term: Mutex::default(),
             shown: Mutex::new(ReportedState {
                 state: LinkState::Connecting,
                 reason: Reason::Text(String::new()),
