@@ -8,6 +8,8 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, full_size};
 use tandem_support::stop::Stop;
 
+use crate::stage::Pair;
+
 const MEGABYTE: u64 = 1 << 20;
 const VALUE_BYTES: usize = 1000;
 const CLIENTS: usize = 8;
@@ -118,5 +120,29 @@ fn resident_memory_stays_within_its_bound_when_values_change_their_size() -> Res
             "{peak} bytes resident with values of {bytes} bytes, the bound is {bound}"
         );
     }
+    Ok(())
+}
+
+#[test]
+#[ignore = "long"]
+fn a_master_that_receives_writes_for_many_databases_stays_within_its_bound() -> Result<()> {
+    let story = Story::alone();
+    let pair = Pair::start(&[("maxmemory", "64mb"), ("databases", "256")])?;
+    let bound = 64 * MEGABYTE * 13 / 10 + 32 * MEGABYTE + TEST_BUILD;
+    let mut connection = pair.instances()[0].connect()?;
+    let value = crate::stage::noise(VALUE_BYTES);
+    let ((), peak) = with_peak(&pair.masters[1], || {
+        for batch in 0..768 {
+            let mut writes = redis::pipe();
+            writes.cmd("SELECT").arg(batch % 256);
+            for key in 0..200 {
+                writes.set(format!("{batch}:{key}"), &value);
+            }
+            writes.exec(&mut connection)?;
+        }
+        Ok(())
+    })?;
+    story.says(format_args!("peak {} MB", peak / MEGABYTE));
+    ensure!(peak < bound, "{peak} bytes resident, the bound is {bound}");
     Ok(())
 }

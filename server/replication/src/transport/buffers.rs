@@ -13,6 +13,22 @@ const KEPT_MAX: usize = 4;
 /// Number of other frames in a row after which the buffers are freed. An idle link has several each second.
 const OTHER_FRAMES_MAX: u32 = 16;
 
+/// Returns an empty buffer that gets memory of its own, of which only the used part is resident. For smaller ones from
+/// 64 KiB on, the allocator keeps up to 4 MiB for each size and each thread.
+fn large_buffer() -> Vec<u8> {
+    Vec::with_capacity(576 << 10)
+}
+
+/// Makes room for more bytes, in a [large buffer](large_buffer) if they need one.
+pub(super) fn grow(buffer: &mut Vec<u8>, more_bytes: usize) {
+    let bytes = buffer.len() + more_bytes;
+    if bytes > buffer.capacity() && LARGE_BYTES.contains(&(2 * bytes)) {
+        let mut large = large_buffer();
+        large.append(buffer);
+        *buffer = large;
+    }
+}
+
 /// The reader's end.
 pub(crate) struct Buffers {
     kept: Receiver<Vec<u8>>,
@@ -56,9 +72,10 @@ impl Buffers {
             return Vec::new();
         }
         self.other_frames = 0;
-        // The queue counts a frame by its length, so its buffer must not be far larger.
-        let fits = |it: &Vec<u8>| it.capacity() <= 2 * frame_bytes;
-        let mut buffer = self.kept.try_recv().ok().filter(fits).unwrap_or_default();
+        // The queue counts a frame by its length, so the used part of its buffer must not be far larger.
+        let fits = |it: &Vec<u8>| it.len() <= 2 * frame_bytes;
+        let kept = self.kept.try_recv().ok().filter(fits);
+        let mut buffer = kept.unwrap_or_else(large_buffer);
         buffer.clear();
         buffer
     }
@@ -80,6 +97,6 @@ mod tests {
         for _ in 0..OTHER_FRAMES_MAX {
             buffers.take(10);
         }
-        assert_eq!(buffers.take(90_000).capacity(), 0);
+        assert_eq!(buffers.take(90_000).capacity(), large_buffer().capacity());
     }
 }

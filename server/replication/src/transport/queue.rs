@@ -1,6 +1,6 @@
 //! The queues between the socket and the applying thread.
 
-use super::buffers::Returns;
+use super::buffers::{Returns, grow};
 use super::shortcut::Shortcut;
 use super::wire::WireError;
 use std::collections::VecDeque;
@@ -117,6 +117,7 @@ impl Queue {
                     packed,
                 }) if database == number && bytes + packed.len() <= JOINED_BYTES_MAX => {
                     let mut all = joined.map_or_else(|| first.to_vec(), |(_, all)| all);
+                    grow(&mut all, packed.len());
                     all.extend_from_slice(packed);
                     bytes = all.len();
                     joined = Some((lsn, all));
