@@ -44,6 +44,13 @@ impl Concurrency {
         self != Self::Always
     }
 
+    /// Whether an increment may move the sums of earlier origins into its own (rule 9). They would survive a concurrent
+    /// `SET` or `DEL` that had observed them.
+    #[inline]
+    pub fn allows_folding_sums(self) -> bool {
+        !self.is_possible()
+    }
+
     /// Whether one writer may fill a whole layer of a Bloom filter. The last additions of a failed primary raise the
     /// error rate only slightly, and none is lost.
     pub fn allows_full_layers(self) -> bool {

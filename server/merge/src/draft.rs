@@ -28,6 +28,7 @@ mod string;
 mod ttl;
 
 pub use addition::AddError;
+use addition::Adder;
 pub use due_fields::{DueField, Removal, SweptFields};
 pub use ordered::{Authors, Elements};
 pub use ttl::ObservedTtl;
@@ -451,7 +452,7 @@ impl<'o> Draft<'o> {
         pending.prepare_write(kind, origins);
         let deadline = pending.deadline_for_addition(kind, element, origins);
         let addition = pending
-            .addition(kind, element, delta, own, origins)
+            .addition(kind, element, delta, Adder { own, concurrency }, origins)
             .filter(|_| target.is_contribution);
         let Some(addition) = addition else {
             let value = crate::cell::counter::value_of(kind, target.value);

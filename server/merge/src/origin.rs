@@ -169,6 +169,13 @@ impl Origins {
         self.complete.get(index.at()).copied().unwrap_or(false)
     }
 
+    /// Whether all origins have the same server id.
+    pub(crate) fn has_one_group(&self) -> bool {
+        let mut groups = self.index.keys().map(|origin| origin.server_id);
+        let first = groups.next();
+        groups.next_back().is_none_or(|last| Some(last) == first)
+    }
+
     /// Returns the origins that are not complete.
     #[inline]
     pub fn growing(&self) -> OriginSet {

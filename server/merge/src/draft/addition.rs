@@ -2,6 +2,7 @@
 
 use crate::cell::Cell;
 use crate::cell::counter::{Parts, Share};
+use crate::concurrency::Concurrency;
 use crate::effect::{Kind, Number};
 use crate::object::Object;
 use crate::origin::{Origin, OriginIndex, Origins};
@@ -46,6 +47,16 @@ pub(crate) struct Addition {
     pub(crate) removed: Number,
     /// The local origin, if it has written before.
     pub(crate) own: Option<OriginIndex>,
+    /// Whether `sum` takes over the other contributions, which the record then has to remove.
+    pub(crate) folds: bool,
+}
+
+/// The writer of an increment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Adder {
+    /// The local origin, if it has written before.
+    pub(crate) own: Option<OriginIndex>,
+    pub(crate) concurrency: Concurrency,
 }
 
 /// Returns the local contribution after adding `delta`, or `None` if the result has to be written as a value instead:
@@ -55,7 +66,7 @@ pub(crate) fn addition(
     kind: Kind,
     element: &[u8],
     delta: Number,
-    own: Option<OriginIndex>,
+    Adder { own, concurrency }: Adder,
     hide: Stamp,
     origins: &Origins,
 ) -> Option<Addition> {
@@ -63,25 +74,60 @@ pub(crate) fn addition(
         // Patches apply after contributions, so the sum has to replace them.
         return None;
     }
-    let old = base.zip(own).and_then(|(base, own)| {
-        base.cell(kind, element, origins)
-            .live_entries(hide)
-            .find(|(whose, _)| *whose == own)
-    });
+    let mut old = None;
+    if let Some((base, local)) = base.zip(own) {
+        let cell = base.cell(kind, element, origins);
+        old = cell.live_entries(hide).find(|(whose, _)| *whose == local);
+        let has_others = cell.counts.len() > usize::from(old.is_some());
+        if has_others
+            && hide == 0
+            && concurrency.allows_folding_sums()
+            && let Some(sum) = folded_sum(&cell, kind, origins)
+            && let Some(sum) = sum.checked_add(delta)
+        {
+            return Some(Addition {
+                start: 0,
+                sum,
+                removed: Number::Int(0),
+                own,
+                folds: true,
+            });
+        }
+    }
     Some(match old {
         Some((_, entry)) => Addition {
             start: entry.start,
             sum: entry.sum.checked_add(delta)?,
             removed: entry.removed_sum,
             own,
+            folds: false,
         },
         None => Addition {
             start: 0,
             sum: delta,
             removed: Number::Int(0),
             own,
+            folds: false,
         },
     })
+}
+
+/// Returns the total of a cell's contributions, if the local origin may take them over: none of them can grow, and no
+/// other group is known that could do the same, or remove them.
+#[cold]
+fn folded_sum(cell: &Cell<'_>, kind: Kind, origins: &Origins) -> Option<Number> {
+    // A number in a document is a float if any of its parts is one.
+    if kind == Kind::Json || cell.dots.len() > 1 || !origins.has_one_group() {
+        return None;
+    }
+    let mut sum = Number::Int(0);
+    for (whose, entry) in &cell.counts {
+        if !origins.is_complete(*whose) || entry.removed_sequence > 0 {
+            return None;
+        }
+        sum = sum.checked_add(entry.sum)?;
+    }
+    Some(sum)
 }
 
 /// Returns the visible parts of a cell, with `addition` in place of the stored local contribution.
@@ -94,7 +140,7 @@ pub(crate) fn parts_with_addition<'a>(
     let own = addition.and_then(|addition| addition.own);
     let others = view
         .live_entries(hide)
-        .filter(|(whose, _)| own != Some(*whose));
+        .filter(|(whose, _)| own != Some(*whose) && !addition.is_some_and(|it| it.folds));
     let mut parts = Parts {
         value: view.winner(hide, origins),
         shares: others

@@ -1,7 +1,7 @@
 //! The hot path: single commands without a [`Draft`](super::Draft). They produce the same effects straight from the
 //! stored object, and avoid allocations unless a watermark is needed.
 
-use super::addition::{AddError, Addition, addition, parts_with_addition};
+use super::addition::{AddError, Adder, Addition, addition, parts_with_addition};
 use super::roster::Stored;
 use super::ttl::ObservedTtl;
 use crate::cell::counter::Amount;
@@ -327,8 +327,10 @@ pub fn add(
         origins,
     };
     let (left, hide) = operand.prepare_write(kind, shown.is_some(), ttl, out);
-    let addition =
-        addition(left, kind, element, delta, own, hide, origins).filter(|_| target.is_contribution);
+    let concurrency = ttl.concurrency;
+    let adder = Adder { own, concurrency };
+    let addition = addition(left, kind, element, delta, adder, hide, origins)
+        .filter(|_| target.is_contribution);
     let Some(addition) = addition else {
         let value = crate::cell::counter::value_of(kind, target.value);
         operand.put(left, CellId::Element(kind, element), &value, out);
@@ -336,6 +338,19 @@ pub fn add(
     };
     if kind == Kind::Hash && matches!(old, Amount::Absent) {
         place_fields(seen, key, &[element], now, origins, out);
+    }
+    if let Some(object) = left.filter(|_| addition.folds) {
+        // Only a write or a removal of the value takes the contributions.
+        let cell = CellId::Element(kind, element);
+        let watermarks = Watermarks::default();
+        match object.cell(kind, element, origins).winner(0, origins) {
+            Some(value) => operand.put(left, cell, &value, out),
+            None => out.push(&Effect::Remove {
+                key,
+                cell,
+                watermarks,
+            }),
+        }
     }
     let Addition { start, sum, .. } = addition;
     out.push(&Effect::Add {

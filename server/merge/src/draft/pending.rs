@@ -1,6 +1,6 @@
 //! The pending writes of a draft to one key, as an overlay on its object.
 
-use super::addition::{Addition, addition, parts_with_addition};
+use super::addition::{Adder, Addition, addition, parts_with_addition};
 use super::ascending::Ascending;
 use super::name_map::NameMap;
 use super::patches::Patches;
@@ -9,7 +9,7 @@ use crate::cell::counter::Parts;
 use crate::context::Context;
 use crate::effect::{Kind, Number};
 use crate::object::{Object, Table};
-use crate::origin::{OriginIndex, Origins};
+use crate::origin::Origins;
 use crate::patch::Patch;
 use crate::position;
 use crate::stamp::{NEVER, Stamp};
@@ -523,7 +523,7 @@ impl<'o> Pending<'o> {
         kind: Kind,
         element: &[u8],
         delta: Number,
-        own: Option<OriginIndex>,
+        adder: Adder,
         origins: &Origins,
     ) -> Option<Addition> {
         if !self.patches.is_empty() {
@@ -533,13 +533,14 @@ impl<'o> Pending<'o> {
         if let Some(old) = cell.and_then(|cell| cell.addition) {
             return Some(Addition {
                 sum: old.sum.checked_add(delta)?,
+                folds: false,
                 ..old
             });
         }
         let base = self
             .base_of(kind)
             .filter(|_| !cell.is_some_and(|cell| cell.replaced));
-        addition(base, kind, element, delta, own, self.hide, origins)
+        addition(base, kind, element, delta, adder, self.hide, origins)
     }
 
     pub(crate) fn add(
@@ -549,8 +550,15 @@ impl<'o> Pending<'o> {
         addition: Addition,
         origins: &Origins,
     ) {
+        let folded = self.base_of(kind).filter(|_| addition.folds);
+        let value = folded.map(|base| base.cell(kind, element, origins).winner(0, origins));
         self.change(kind, element, origins, |cell| {
             cell.addition = Some(addition);
+            if let Some(value) = value {
+                // Only a write or a removal of the value takes the contributions.
+                cell.replaced = true;
+                cell.put = value.map(Cow::into_owned);
+            }
         });
         if let Some(mut view) = self.view.take() {
             view.set_view(

@@ -11,4 +11,5 @@ mod hole;
 mod large;
 mod origins;
 mod overtaken;
+mod scattered;
 mod site;

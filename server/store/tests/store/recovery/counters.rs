@@ -2,9 +2,11 @@
 //! tombstones.
 
 use super::hole::ship;
+use super::scattered::succeed;
 use super::site::Site;
 use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Kind, Number};
+use tandem_merge::{Concurrency, Kind, Number, Objects, Origin};
+use tandem_proto::ServerId;
 use tandem_sim::disk::Crash;
 use tandem_store::hash::{SLICES, STRIPES};
 
@@ -176,4 +178,90 @@ fn too_many_counters_for_one_record_are_removed_in_steps() {
         one.database.remove_slice(slice, now).unwrap();
     }
     only_concurrent_writes_survive(&one, two);
+}
+
+/// Returns the size of the state of a key.
+fn state_bytes(site: &Site, key: &str) -> usize {
+    let locked = site.database.lock_one(key.as_bytes(), 0).unwrap();
+    let mut state = Vec::new();
+    let encoded = locked.read(|view| view.object(key.as_bytes()).unwrap().encode(&mut state));
+    encoded.unwrap();
+    state.len()
+}
+
+/// Adds 1 to a string and to a field in each of 20 terms. Returns the site, and the sizes of both after each term.
+fn count_in_terms(concurrency: Concurrency) -> (Site, Vec<usize>) {
+    let mut site = Site::new(u64::MAX).write_as(1);
+    site.write("h", |draft| {
+        assert!(draft.put(b"h", Kind::Hash, b"", b"100"))
+    });
+    let mut sizes = Vec::new();
+    for term in 2..22 {
+        site = succeed(site, term);
+        for (key, kind) in [("c", Kind::String), ("h", Kind::Hash)] {
+            site.write(key, |draft| {
+                draft.set_concurrency(concurrency);
+                draft
+                    .add(key.as_bytes(), kind, b"", Number::Int(1))
+                    .unwrap();
+            });
+        }
+        sizes.push(state_bytes(&site, "c") + state_bytes(&site, "h"));
+        site.sync();
+        site = site.crash(Crash::Power);
+    }
+    assert_eq!(["c", "h"].map(|key| site.get(key).unwrap()), ["20", "120"]);
+    (site, sizes)
+}
+
+#[test]
+fn a_counter_does_not_grow_with_the_terms_of_its_only_writer() {
+    let (_, sizes) = count_in_terms(Concurrency::Excluded);
+    assert!(sizes[19] <= sizes[0] + 8, "{sizes:?}");
+}
+
+#[test]
+fn sums_are_not_folded_while_a_removal_can_be_concurrent() {
+    let (_, sizes) = count_in_terms(Concurrency::AfterFailover);
+    assert!(sizes.is_sorted_by(|one, next| one < next), "{sizes:?}");
+}
+
+#[test]
+fn a_copy_with_another_server_id_leaves_the_sums_to_their_group() {
+    let mut original = Site::new(u64::MAX).write_as(1);
+    count(&mut original, "c", Kind::String, b"");
+    let mut original = succeed(original, 2);
+    let mut copy = Site::new(u64::MAX);
+    ship(&original.database, &copy.database);
+    copy.database.begin_origin(Origin {
+        server_id: ServerId(2),
+        ..super::site::life(9)
+    });
+    copy.database.review_origins(&[]);
+    for site in [&mut original, &mut copy] {
+        count(site, "c", Kind::String, b"");
+    }
+    ship(&original.database, &copy.database);
+    ship(&copy.database, &original.database);
+    assert_eq!([original, copy].map(|it| it.get("c").unwrap()), ["3", "3"]);
+}
+
+#[test]
+fn a_former_master_leaves_the_sums_that_another_may_remove() {
+    let mut one = Site::new(u64::MAX).write_as(1);
+    let mut other = Site::new(u64::MAX);
+    other.database.begin_origin(Origin {
+        server_id: ServerId(2),
+        ..super::site::life(9)
+    });
+    assert!(other.set("other", ""));
+    count(&mut one, "c", Kind::String, b"");
+    let mut one = succeed(one, 2);
+    ship(&one.database, &other.database);
+    ship(&other.database, &one.database);
+
+    count(&mut one, "c", Kind::String, b"");
+    assert!(other.write("c", |draft| assert!(draft.delete(b"c"))));
+    ship(&other.database, &one.database);
+    assert_eq!(one.get("c").as_deref(), Some("1"));
 }
