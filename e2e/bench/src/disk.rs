@@ -32,6 +32,18 @@ pub fn run(settings: &Settings, disk: &DiskSettings, table: &mut Table) -> Resul
     Ok(())
 }
 
+/// Waits until a server has stopped writing. Returns the bytes that it has written since its start.
+pub(super) fn settle(server: &Server) -> Result<u64> {
+    let mut last = (0, Instant::now());
+    watch_for("the end of the compactions", SETTLE_TIMEOUT, || {
+        let bytes = written_bytes(server.id())?;
+        if bytes > last.0 + (1 << 20) {
+            last = (bytes, Instant::now());
+        }
+        Ok((last.1.elapsed() > Duration::from_secs(2)).then_some(bytes))
+    })
+}
+
 /// The measurements of one server.
 struct Run<'s> {
     settings: &'s Settings,
@@ -62,7 +74,7 @@ impl<'s> Run<'s> {
         let peak = PeakMemory::watch(self.server.id())?;
         self.rate("load", &set, Order::each(keys))?;
         let loaded = keys * (KEY_BYTES + value_bytes) as u64;
-        let written = self.settle()? as f64 / loaded as f64;
+        let written = settle(&self.server)? as f64 / loaded as f64;
         self.cost("bytes written per byte loaded", written);
         for iops in [None, Some(CLOUD_IOPS)] {
             let limit = iops.map_or_else(String::new, |iops| format!(" at {iops} IOPS"));
@@ -71,7 +83,7 @@ impl<'s> Run<'s> {
             self.cached_latency(&limit, &get, uniform())?;
             self.rate(&format!("SET{limit}"), &set, uniform())?;
             self.group.limit_reads(self.server.directory(), None)?;
-            self.settle()?;
+            settle(&self.server)?;
         }
         let mix = requests(Operation::Get).mixed_with(10, requests(Operation::Set));
         self.rate("Zipf mix with 10 % SET", &mix, Order::Zipf { below: keys })?;
@@ -86,7 +98,7 @@ impl<'s> Run<'s> {
             let (fields, hset) = (keys / 4, requests(Operation::HsetOne));
             let hget = Requests::parse("HGET one-big-hash fld:############");
             self.rate("load of one hash", &hset, Order::each(fields))?;
-            self.settle()?;
+            settle(&self.server)?;
             self.rate("HGET", &hget, Order::random(fields, 1))?;
             self.rate("HSET", &hset, Order::random(fields, 2))?;
         }
@@ -127,18 +139,6 @@ impl<'s> Run<'s> {
         let name = format!("{name}, /s");
         self.note(name, Better::Higher, report.rate(), Some(cpu_us));
         Ok(())
-    }
-
-    /// Waits until the server has stopped writing. Returns the bytes that it has written since its start.
-    fn settle(&self) -> Result<u64> {
-        let mut last = (0, Instant::now());
-        watch_for("the end of the compactions", SETTLE_TIMEOUT, || {
-            let bytes = written_bytes(self.server.id())?;
-            if bytes > last.0 + (1 << 20) {
-                last = (bytes, Instant::now());
-            }
-            Ok((last.1.elapsed() > Duration::from_secs(2)).then_some(bytes))
-        })
     }
 
     /// Measures the latency of one key while other clients read from the disk.

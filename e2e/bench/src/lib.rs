@@ -10,6 +10,7 @@
 pub mod applications;
 pub mod cgroup;
 pub mod check;
+pub mod cold_collections;
 pub mod collections;
 pub mod commands;
 pub mod cores;

@@ -7,9 +7,9 @@ use clap::Parser;
 use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
 use tandem_bench::{
-    Comparison, Section, Settings, applications, collections, commands, disk, distance, host,
-    instructions, keeping_up, lag, latency, memory, merge, modules, overwrite, queue, quorum,
-    rejoin, restart, resync, throughput,
+    Comparison, Section, Settings, applications, cold_collections, collections, commands, disk,
+    distance, host, instructions, keeping_up, lag, latency, memory, merge, modules, overwrite,
+    queue, quorum, rejoin, restart, resync, throughput,
 };
 use tandem_e2e::process::clean_up_on_exit;
 
@@ -59,6 +59,10 @@ fn main() -> Result<()> {
         Some(Comparison::Disk(disk)) => {
             table.begin("Kvrocks", "Tandem");
             return disk::run(&settings, disk, &mut table);
+        }
+        Some(Comparison::ColdCollections(options)) => {
+            table.begin("Kvrocks", "Tandem");
+            return cold_collections::run(&settings, options, &mut table);
         }
         Some(Comparison::Overwrite(options)) => {
             table.begin("Kvrocks", "Tandem");

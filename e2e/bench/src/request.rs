@@ -2,6 +2,7 @@
 //! are derived from their keys, so that a reader can verify them.
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tandem_proto::value::encode_command;
 
@@ -15,6 +16,9 @@ const KEY_DIGITS: usize = 12;
 const POOL_BYTES: usize = 256 << 10;
 /// Size of a pool so large that the values in one block of a table hardly ever overlap.
 const LARGE_POOL_BYTES: usize = 16 << 20;
+
+/// The next number for the placeholder `@`.
+static TICKS: AtomicU64 = AtomicU64::new(0);
 
 /// A command of the load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -104,12 +108,14 @@ impl Requests {
     /// - `%`: a digit of its number within the group
     /// - `~`: a random digit
     /// - `?`: a byte of its value
+    /// - `^`: a byte of a random value
+    /// - `@`: a digit of a number that grows with each use
     pub fn parse(text: &str) -> Self {
         let encode = |line: &str| encode_command(line.split(' ').collect::<Vec<_>>());
         let template: Vec<u8> = text.split("; ").flat_map(encode).collect();
         let (mut gaps, mut at) = (Vec::new(), 0);
         for run in template.chunk_by(u8::eq) {
-            if b"#%~?".contains(&run[0]) {
+            if b"#%~?^@".contains(&run[0]) {
                 gaps.push(at..at + run.len());
             }
             at += run.len();
@@ -167,6 +173,8 @@ impl Requests {
                 b'#' => patch_digits(gap, index / self.group),
                 b'%' => patch_digits(gap, index % self.group),
                 b'~' => patch_digits(gap, fastrand::u64(..)),
+                b'@' => patch_digits(gap, TICKS.fetch_add(1, Ordering::Relaxed)),
+                b'^' => gap.copy_from_slice(&self.values.of(fastrand::u64(..))[..gap.len()]),
                 _ => gap.copy_from_slice(&self.values.of(index)[..gap.len()]),
             }
         }

@@ -39,6 +39,9 @@ pub enum Comparison {
     KeepingUp,
     /// Data many times larger than memory, beside Kvrocks; needs root. --rows selects among restart, replica and hash
     Disk(DiskSettings),
+    /// Hashes and sorted sets of eight times the memory, beside Kvrocks; needs root. --rows selects among small, medium,
+    /// large and timelines
+    ColdCollections(ColdSettings),
     /// A load in random order and 1.5 overwrites per key, beside Kvrocks; needs root
     Overwrite(OverwriteSettings),
     /// A load, overwrites and a kill with --keys, beside the same with a tenth of them; needs root
@@ -83,6 +86,20 @@ pub struct DiskSettings {
     /// Bytes of each value
     #[arg(long, default_value_t = 1000)]
     pub value_bytes: usize,
+    /// Duration of each measurement after the load
+    #[arg(long, default_value_t = 10)]
+    pub seconds: u64,
+}
+
+/// The options of [`Comparison::ColdCollections`].
+#[derive(Debug, Clone, clap::Args)]
+pub struct ColdSettings {
+    /// The Kvrocks server [default: Tandem is measured alone]
+    #[arg(long)]
+    pub kvrocks: Option<PathBuf>,
+    /// Memory of each server, including the page cache
+    #[arg(long, default_value_t = 128)]
+    pub memory_mib: u64,
     /// Duration of each measurement after the load
     #[arg(long, default_value_t = 10)]
     pub seconds: u64,
@@ -285,6 +302,7 @@ impl Settings {
     pub fn kvrocks_path(&self) -> Result<PathBuf> {
         match &self.comparison {
             Some(Comparison::Disk(disk)) => disk.kvrocks.clone(),
+            Some(Comparison::ColdCollections(options)) => options.kvrocks.clone(),
             Some(Comparison::Overwrite(options)) => options.kvrocks.clone(),
             Some(Comparison::Rejoin(options)) => options.kvrocks.clone(),
             Some(Comparison::Modules { kvrocks }) => Some(kvrocks.clone()),
