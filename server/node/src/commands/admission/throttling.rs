@@ -6,6 +6,7 @@ use crate::commands::context::Context;
 use crate::commands::step::Request;
 use crate::state::removals::RemovalRoom;
 use crate::state::server::Server;
+use crate::state::session::Session;
 use crate::state::turn::Turn;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_proto::command::Flags;
@@ -39,8 +40,9 @@ pub(super) fn check(context: &mut Context<'_>, request: Request<'_>) -> Result<(
     {
         return Err(Denial::Throttled);
     }
-    if request.args.len() > FEW_WORDS && server.instance.is_short_of_space() {
-        check_room(server, request)?;
+    let may_be_large = request.args.len() > FEW_WORDS || context.session.transaction.is_some();
+    if may_be_large && server.instance.is_short_of_space() {
+        check_room(server, context.session, request)?;
     }
     if server.rate_limits.is_active() || context.session.activity.penalty.is_some() {
         check_limits(context, request)?;
@@ -48,14 +50,17 @@ pub(super) fn check(context: &mut Context<'_>, request: Request<'_>) -> Result<(
     Ok(())
 }
 
-/// Refuses a removal whose record would leave no room to free the volume.
+/// Refuses a removal, or a transaction of them, whose record would leave no room to free the volume.
 #[cold]
-fn check_room(server: &Server, request: Request<'_>) -> Result<(), Denial> {
-    let spec = request.spec();
-    if !spec.is_write() || spec.flags.contains(Flags::DENYOOM) {
-        return Ok(());
-    }
-    let bytes: u64 = request.args.iter().map(|word| word.len() as u64).sum();
+fn check_room(server: &Server, session: &Session, request: Request<'_>) -> Result<(), Denial> {
+    let mut bytes = 0;
+    runs_any(session, request, |one| {
+        let spec = one.spec();
+        if spec.is_write() && !spec.flags.contains(Flags::DENYOOM) {
+            bytes += one.args.iter().map(|word| word.len() as u64).sum::<u64>();
+        }
+        false
+    });
     match RemovalRoom::measure(&server.instance) {
         Some(room) if bytes > room.for_command() => Err(TOO_LARGE.into()),
         _ => Ok(()),
