@@ -2,6 +2,7 @@
 
 mod ageing;
 mod bytes;
+mod cold_collections;
 mod cold_set;
 mod compaction;
 mod disk;

@@ -39,6 +39,7 @@ mod stream;
 mod string;
 mod time_limit;
 mod types;
+mod wanted;
 mod zset;
 
 pub use bloom::filter::FILTER_FULL;
@@ -70,6 +71,7 @@ pub use stream::{
 pub use string::set::{has_expiry_time, remove_conditions};
 pub use time_limit::{may_wait, time_limit, time_to_retry, waiting_args, with_time_limit};
 pub use types::{Change, event_of, kind_of};
+pub use wanted::{WantedElements, may_remove_many, removes_many_from_disk, wanted_elements};
 
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, CommandSpec, Group, Reply, command};

@@ -29,12 +29,12 @@ mod writes;
 pub use crate::cell::counter::Entry;
 pub use crate::collection::order::{name_hash, score};
 pub use crate::collection::pages::{PageCheck, PageId, Pages};
-pub use crate::collection::rows::Subtree;
+pub use crate::collection::rows::{MissingPages, Subtree};
 pub use disk::{NewPage, is_leaf, is_paged};
 pub use earlier::is_unordered;
 pub use merge::merge_objects;
 pub use part::PartEnd;
-pub use prefetch::Wanted;
+pub use prefetch::{Bounds, Wanted};
 pub use summary::Summary;
 
 pub(crate) use general::{TtlDot, TypeDot};

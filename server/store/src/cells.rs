@@ -20,7 +20,7 @@ mod write;
 pub(crate) use guards::Guards;
 pub(crate) use key::KeyGuard;
 pub(crate) use lanes::{Part, Residence, Step};
-pub use read_ahead::ReadAhead;
+pub use read_ahead::{ReadAhead, Round};
 pub(crate) use replace::is_replacement;
 pub use visit::GoesOn;
 pub(crate) use visit::Visit;

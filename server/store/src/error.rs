@@ -157,6 +157,9 @@ pub enum ResyncError {
     /// The scan stopped before it had covered all hashes.
     #[error("the scan ended early")]
     EndedEarly,
+    /// The new tree has given up the pages that it shared with the old one, for example because one is damaged.
+    #[error("the stored collections cannot be reused; the next attempt writes them again")]
+    LostPages,
     /// A chunk does not continue the previous one, or spans stripes.
     #[error("chunk {first:x}..{last:x} out of order")]
     ChunkOutOfOrder {

@@ -1,5 +1,5 @@
-//! Snapshots of objects, taken while their stripe is locked. Keys and encoded states are appended to an arena. A large
-//! object is cloned instead, which takes constant time.
+//! Snapshots of objects, taken while their stripe is locked. Keys and encoded states are appended to an arena. An object
+//! with pages is cloned instead, which takes constant time.
 
 use crate::due::Due;
 use lsm_tree::Slice;
@@ -12,28 +12,31 @@ pub(crate) struct Span {
     state: usize,
     end: usize,
     is_void: bool,
-    /// When a small object is due. For a large one, that may take a page.
+    /// When a small object is due. For one with pages, that may take a page.
     pub(crate) due: Due,
-    pub(crate) large: Option<Object>,
+    pub(crate) paged: Option<Object>,
     /// Whether its state in the tree may list leaves.
     pub(crate) was_paged: bool,
 }
 
 impl Span {
-    /// Appends an object to the arena, or clones it if it has at least `large_bytes`.
+    /// Appends an object to the arena, or clones it if it [is stored as pages](Object::is_stored_as_pages).
     pub(crate) fn copy(
         hash: u64,
         object: &Object,
         large_bytes: usize,
+        has_room: bool,
         arena: &mut Vec<u8>,
     ) -> Self {
         let key = arena.len();
         arena.extend_from_slice(object.key());
         let state = arena.len();
         let is_void = object.is_void();
-        let large = object.is_large(large_bytes).then(|| object.clone());
+        let paged = object
+            .is_stored_as_pages(large_bytes, has_room)
+            .then(|| object.clone());
         let mut due = Due::NEVER;
-        if !is_void && large.is_none() {
+        if !is_void && paged.is_none() {
             due = Due::of(object.summary());
             if object.heap_bytes() > large_bytes {
                 arena.reserve_exact(object.heap_bytes());
@@ -47,7 +50,7 @@ impl Span {
             end: arena.len(),
             is_void,
             due,
-            large,
+            paged,
             was_paged: false,
         }
     }
@@ -67,8 +70,8 @@ impl Span {
         (self, key, state)
     }
 
-    /// Returns the encoded state, or `None` for a void or large object.
+    /// Returns the encoded state, or `None` for an object that is void or has pages.
     pub(crate) fn state<'a>(&self, arena: &'a [u8]) -> Option<&'a [u8]> {
-        (!self.is_void && self.large.is_none()).then(|| &arena[self.state..self.end])
+        (!self.is_void && self.paged.is_none()).then(|| &arena[self.state..self.end])
     }
 }

@@ -20,7 +20,7 @@ use crate::background::free;
 use crate::counts::Counts;
 use crate::due::{Due, Missed};
 use crate::flags;
-use crate::hash::{hash_key, slice_of, table_hash};
+use crate::hash::{SLICES, hash_key, slice_of, table_hash};
 use crate::interests::{Interests, may_end_wait};
 use crate::prefetch::{TableHint, prefetch, prefetch_leaf};
 use crate::record_info::RecordInfo;
@@ -29,7 +29,7 @@ use crate::unsaved::Unsaved;
 use hashbrown::HashTable;
 use slices::{Slice, Slices};
 use smallvec::SmallVec;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{
@@ -62,7 +62,7 @@ pub(crate) struct Stripe {
     pub(crate) unsent: Option<(OriginIndex, u64)>,
     /// Hashes of resident keys whose state in the tree may list leaves, each with the element at which unloading
     /// continues.
-    pub(crate) paged: HashMap<u64, usize>,
+    pub(crate) paged: BTreeMap<u64, usize>,
     /// One bit per slice, set if all its keys are in memory, so that a miss need not search the tree.
     whole: u64,
     /// Heap bytes of the objects in the tables.
@@ -203,7 +203,7 @@ impl Stripe {
             interests: Interests::default(),
             leftovers: Vec::new(),
             unsent: None,
-            paged: HashMap::new(),
+            paged: BTreeMap::new(),
             whole: if whole { u64::MAX } else { 0 },
             bytes: 0,
             unsaved: Unsaved::default(),
@@ -483,7 +483,7 @@ impl Stripe {
     pub(crate) fn admit_as(&mut self, hash: u64, mut object: Object, flags: u8) -> Bucket {
         let flags = flags | flags::IN_TREE | flags::TOUCHED | flags::KNOWN;
         object.set_flags(flags | tree_flags(&object));
-        if object.is_large(usize::MAX) {
+        if object.has_pages() {
             self.paged.entry(hash).or_default();
         }
         self.bytes += object.heap_bytes();
@@ -505,7 +505,7 @@ impl Stripe {
 
     /// Returns the slices that take memory, one bit each.
     pub(crate) fn occupied(&self) -> u64 {
-        let paged = self.paged.keys().map(|hash| slice_of(*hash));
+        let paged = (0..SLICES).filter(|slice| self.paged_in(*slice).next().is_some());
         let numbers = self.slices.iter().map(|slice| slice.number).chain(paged);
         numbers.fold(0, |set, number| set | 1 << number)
     }

@@ -42,8 +42,10 @@ mod scrub;
 mod share;
 mod sink;
 mod sorted_keys;
+mod states;
 mod stubs;
 mod summary;
+mod supply;
 mod time_index;
 mod version;
 mod writeback;
@@ -64,11 +66,13 @@ pub(crate) use salvage::Salvage;
 pub(crate) use scope::ReadScope;
 pub use scrub::Pace;
 pub(crate) use sink::Sink;
+pub(crate) use states::States;
 pub(crate) use stubs::Stubs;
 pub(crate) use summary::Summary;
+pub use supply::PageSupply;
 pub(crate) use time_index::{IndexEdits, IndexKey, IndexRow, read_due};
 
-use crate::disk::Space;
+use crate::disk::{Disk, RealDisk, Space};
 use crate::readers::Readers;
 use compaction::Scheduler;
 use files::Files;
@@ -361,7 +365,7 @@ impl Tree {
         let rows = rows.range(&row_key::PAGE_HASH.to_be_bytes(), &[u8::MAX; 17]);
         let rows = rows.map(|row| row.expect("reads"));
         rows.filter(|(_, value)| value.is_some())
-            .map(|(key, _)| pages::number_of(&key))
+            .map(|(key, _)| row_key::page_number(&key))
             .filter(|number| *number > 0)
             .collect()
     }
@@ -370,9 +374,12 @@ impl Tree {
     pub(crate) fn new_page(&self) -> impl FnMut() -> PageId {
         let last = self.last_page.get_or_init(|| {
             let key = self.rows.get().and_then(Rows::last_key);
-            AtomicU64::new(key.map_or(0, |key| pages::number_of(&key)))
+            AtomicU64::new(key.map_or(0, |key| row_key::page_number(&key)))
         });
-        || PageId::MIN.saturating_add(last.fetch_add(1, Ordering::Relaxed))
+        || {
+            self.compaction.note_page();
+            PageId::MIN.saturating_add(last.fetch_add(1, Ordering::Relaxed))
+        }
     }
 
     /// Iterates over a snapshot of the keys with a hash in `first..=last`, in order of (hash, key).
@@ -452,6 +459,14 @@ impl Tree {
 
     pub(crate) fn write_rate_max(&self) -> Option<u64> {
         self.compaction.write_rate_max()
+    }
+
+    /// Whether the volume has as much free space as the tables of all trees take.
+    pub(crate) fn has_room_to_double(&self) -> bool {
+        self.files().is_none_or(|files| {
+            let space = RealDisk.space(&files.directory).unwrap_or(Space::UNBOUNDED);
+            space.free_bytes >= files.caches.table_bytes.load(Ordering::Relaxed)
+        })
     }
 
     /// Returns the size of all tables in bytes.

@@ -352,12 +352,11 @@ impl Usage {
         if old.is_none() {
             key.frequency = FREQUENCY_NEW;
         }
-        let bytes = counted(object.heap_bytes());
         if object.is_large(self.large_bytes) {
-            key.bytes = key.bytes.max(bytes);
+            key.bytes = key.bytes.max(counted(object.heap_bytes()));
             table.unmeasured.insert(hash);
         } else {
-            key.bytes = bytes;
+            key.bytes = counted(object.whole_bytes());
         }
         key.deadline = match object.deadline() {
             0 | NEVER => 0,

@@ -23,6 +23,8 @@ const CHECKPOINTS: usize = 10_000;
 const CHECKPOINTS_PER_SAMPLE: usize = 10;
 const CHECKPOINTS_PER_KILL: usize = 250;
 const CHECKPOINTS_PER_FULL_CHECK: usize = 2_500;
+/// Time to live of the keys that fill the volume.
+const BALLAST_SECONDS: i64 = 20;
 const RUNS_MAX: u64 = 64;
 
 #[test]
@@ -77,6 +79,8 @@ fn play(story: &Story, server: &mut Server, seed: u64) -> Result<()> {
                 place(),
                 story.elapsed()
             ));
+            fill_and_expire(server, &mut random).with_context(place)?;
+            connection = instance.connect()?;
             model.check_all(&mut connection).with_context(place)?;
         }
     }
@@ -90,6 +94,38 @@ fn play(story: &Story, server: &mut Server, seed: u64) -> Result<()> {
         Usage::of(instance)?.check(live_bytes).map(Some)
     })?;
     model.check_all(&mut instance.connect()?)
+}
+
+/// Fills the volume with hashes that then expire together, around a kill. Returns when their space is back.
+fn fill_and_expire(server: &mut Server, random: &mut Rng) -> Result<()> {
+    let instance = server.instance();
+    let keys = instance.keys()?;
+    let mut connection = instance.connect()?;
+    let mut value = [0; 200];
+    let refusal = (0..10_000).find_map(|number| {
+        let key = format!("ballast:{number}");
+        let mut commands = redis::pipe();
+        commands.atomic().cmd("HSET").arg(&key);
+        for field in 0..100 {
+            random.fill(&mut value);
+            commands.arg(field).arg(&value[..]);
+        }
+        commands
+            .expire(&key, BALLAST_SECONDS)
+            .exec(&mut connection)
+            .err()
+    });
+    let refusal = refusal.context("the volume does not fill")?;
+    ensure!(refusal.to_string().contains("space"), refusal);
+    server.kill();
+    server.start_again()?;
+    wait_for("room after the expiry", 6 * TIMEOUT, || {
+        ensure!(instance.keys()? <= keys, "the hashes are still there");
+        instance.ask::<()>(&["SET", "probe", "", "PX", "1"])?;
+        let usage = Usage::of(instance)?;
+        ensure!(usage.volume_percent <= 94, "{usage:?}");
+        Ok(Some(()))
+    })
 }
 
 /// Kills the server before, during or just after a checkpoint, and starts it again.

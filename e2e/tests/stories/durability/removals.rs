@@ -71,6 +71,16 @@ fn a_burst_of_deletes_frees_a_full_volume() -> Result<()> {
     let instance = server.instance();
     let batches = fill(instance, &[])?;
     // A command whose record would take the room for compaction is refused.
+    let mut connection = instance.connect()?;
+    redis::cmd("MULTI").exec(&mut connection)?;
+    for batch in 0..batches / 2 {
+        redis::cmd("DEL")
+            .arg(names(batch..batch + 1))
+            .exec(&mut connection)?;
+    }
+    let refused = redis::cmd("EXEC").exec(&mut connection);
+    let refusal = refused.err().context("the transaction has run")?;
+    ensure!(refusal.to_string().contains("too full"), refusal);
     for large in [0..batches / 2, 0..16, 0..8, 0..4] {
         if let Err(error) = delete(instance, large) {
             ensure!(error.code() == Some("MISCONF"), error);
@@ -95,4 +105,48 @@ fn keys_that_expire_together_free_a_full_volume() -> Result<()> {
     wait_for("the removal of all keys", 4 * TIMEOUT, || {
         Ok((instance.keys()? == 8).then_some(()))
     })
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn hashes_that_expire_together_free_a_full_volume() -> Result<()> {
+    let _story = Story::begin();
+    let server = start(&[("enable-debug-command", "yes"), ("maxmemory", "16mb")])?;
+    let instance = server.instance();
+    let expiry = tandem_support::hold::Hold::begin(instance.address(), "expiry")?;
+    let mut connection = instance.connect()?;
+    let first_refused = (0..10_000).find(|key| {
+        let mut pipeline = redis::pipe();
+        pipeline.atomic().cmd("HSET").arg(key);
+        for field in 0..100 {
+            pipeline.arg(field).arg(noise(300));
+        }
+        pipeline.pexpire(key, 2_000).exec(&mut connection).is_err()
+    });
+    first_refused.context("the volume does not fill")?;
+    drop(expiry);
+    wait_for_room(instance)?;
+    wait_for("the removal of all keys", 4 * TIMEOUT, || {
+        Ok((instance.keys()? == 8).then_some(()))
+    })
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn sorted_sets_do_not_take_twice_the_space_on_a_tight_volume() -> Result<()> {
+    let _story = Story::begin();
+    let server = start(&[("binlog-file-size", "1mb"), ("maxmemory", "16mb")])?;
+    let mut connection = server.instance().connect()?;
+    // With each member twice, these would not fit.
+    for key in 0..1_700 {
+        let mut write = redis::cmd("ZADD");
+        write.arg(key);
+        for score in 0..100 {
+            write.arg(score).arg(noise(200));
+        }
+        wait_for("room for a sorted set", TIMEOUT, || {
+            Ok(Some(write.exec(&mut connection)?))
+        })?;
+    }
+    server.instance().ask::<()>(&["SAVE"])
 }

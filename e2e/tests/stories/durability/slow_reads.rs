@@ -10,9 +10,12 @@ use tandem_e2e::story::{Server, Story, wait_until_equal};
 use tandem_proto::Value;
 use tandem_proto::status::{LinkKind, LinkState};
 
+use super::cold_collections;
+
 const TIMEOUT: Duration = Duration::from_mins(1);
 /// A delay that outlasts the test.
 const HELD: &str = "600s";
+const SLOW: &str = "2ms";
 const FIELDS: usize = 2000;
 
 /// Starts a server with one I/O thread, whose keys and large hash are only on its disk.
@@ -46,6 +49,36 @@ fn hold_reads(server: &Server, key: &str) -> Result<ServerProcess> {
     server.instance().ask::<String>(&["GET", key])?;
     drop(slow);
     delay_reads(server, HELD)
+}
+
+/// Makes all reads slow, and lets the server notice that by reading a key.
+fn slow_down(server: &Server) -> Result<ServerProcess> {
+    let slow = delay_reads(server, SLOW)?;
+    server.instance().ask::<usize>(&["EXISTS", "0"])?;
+    Ok(slow)
+}
+
+/// Runs `command` after [`slow_down`]. Fails if the thread that serves the clients reads anything meanwhile.
+fn run_without_holding_others(server: &Server, command: &[&str]) -> Result<Value> {
+    let log = || std::fs::read_to_string(server.directory().join(SLOW));
+    let earlier = log()?.len();
+    let reply = send(server, &[command])?.read()?;
+    let log = log()?;
+    let reads = log[earlier..]
+        .lines()
+        .filter(|line| line.contains("pread64("));
+    let mut count = 0;
+    for read in reads {
+        let thread = read.split_whitespace().next().unwrap_or_default();
+        let name = std::fs::read_to_string(format!("/proc/{}/task/{thread}/comm", server.id()));
+        ensure!(
+            !name.is_ok_and(|it| it.starts_with("tandem-io")),
+            "{command:?}: {read}"
+        );
+        count += 1;
+    }
+    ensure!(count > 0, "{command:?} has read nothing");
+    Ok(reply)
 }
 
 /// Waits until this many reads are held at the same time.
@@ -146,4 +179,68 @@ fn a_replica_reads_the_keys_of_its_records_in_parallel() -> Result<()> {
     wait_for_reads(&replica, 8)?;
     drop(held);
     wait_until_equal(&both, TIMEOUT).map(drop)
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn the_whole_path_to_an_element_is_read_ahead() -> Result<()> {
+    let _story = Story::begin();
+    let hashes = cold_collections::cold_server("HSET", 20, 600)?;
+    let _slow = slow_down(&hashes)?;
+    let reply = run_without_holding_others(&hashes, &["HSTRLEN", "1", "7"])?;
+    assert_eq!(reply, Value::Integer(110));
+    let reply = run_without_holding_others(&hashes, &["HVALS", "2"])?;
+    assert!(matches!(reply, Value::Array(values) if values.len() == 600));
+
+    let sets = cold_collections::cold_server("ZADD", 20, 600)?;
+    let _slow = slow_down(&sets)?;
+    for (command, count) in [
+        (["ZADD", "1", "300", "new"], 1),
+        (["ZCOUNT", "2", "100", "(400"], 300),
+        (["ZREMRANGEBYRANK", "3", "0", "9"], 10),
+    ] {
+        assert_eq!(
+            run_without_holding_others(&sets, &command)?,
+            Value::Integer(count)
+        );
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn a_long_trim_reads_its_members_on_another_thread() -> Result<()> {
+    let _story = Story::begin();
+    let server = cold_collections::cold_server("ZADD", 1, 30_000)?;
+    let _slow = slow_down(&server)?;
+    let reply = run_without_holding_others(&server, &["ZREMRANGEBYSCORE", "0", "-inf", "(1000"])?;
+    assert_eq!(reply, Value::Integer(1_000));
+    assert_eq!(server.instance().ask::<usize>(&["ZCARD", "0"])?, 29_000);
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs strace"]
+fn a_long_trim_does_not_read_again_after_a_write_to_its_key() -> Result<()> {
+    let _story = Story::begin();
+    let server = cold_collections::cold_server("ZADD", 1, 30_000)?;
+    let instance = server.instance();
+    let _slow = slow_down(&server)?;
+    let reads = || -> Result<usize> {
+        let log = std::fs::read_to_string(server.directory().join(SLOW))?;
+        Ok(log.matches("pread64(").count())
+    };
+    let mut trim = send(&server, &[&["ZREMRANGEBYSCORE", "0", "-inf", "(1000"]])?;
+    let mut added = 0;
+    wait_for("the end of the trim", TIMEOUT, || {
+        added += instance.ask::<usize>(&["ZADD", "0", "99999", &added.to_string()])?;
+        Ok((instance.ask::<usize>(&["ZCARD", "0"])? < 30_000).then_some(()))
+    })?;
+    assert_eq!(trim.read()?, Value::Integer(1_000));
+    let count = reads()?;
+    ensure!(
+        count < 1_400 + 3 * added,
+        "{count} reads, with {added} writes"
+    );
+    Ok(())
 }

@@ -2,7 +2,7 @@
 
 use crate::refusal::Refusal;
 use std::ops::Range;
-use tandem_merge::{Elements, score};
+use tandem_merge::{Bounds, Elements};
 use tandem_proto::number::parse_f64;
 
 /// A range by score. Either end is exclusive with a `(` before it.
@@ -33,6 +33,10 @@ impl Scores {
         Ok(Self { min, max })
     }
 
+    pub(crate) fn bounds(self) -> Bounds {
+        Bounds::Scores(self.min.0, self.max.0)
+    }
+
     fn is_too_low(self, score: f64) -> bool {
         let (min, is_exclusive) = self.min;
         score < min || is_exclusive && score <= min
@@ -49,8 +53,9 @@ impl Scores {
 
     /// The indexes of the members in this range.
     pub(crate) fn find(self, elements: &Elements<'_>) -> Range<usize> {
-        let start = elements.partition_point(|_, value| self.is_too_low(score(value)));
-        let end = elements.partition_point(|_, value| !self.is_too_high(score(value)));
+        let ((min, excludes_min), (max, excludes_max)) = (self.min, self.max);
+        let start = elements.count_below(min, excludes_min);
+        let end = elements.count_below(max, !excludes_max);
         start..end.max(start)
     }
 }

@@ -5,8 +5,9 @@ use super::{answer_members, is_zset, store};
 use crate::argument::{integer, is};
 use crate::collection::indexes;
 use crate::refusal::{Done, Refusal};
+use smallvec::{SmallVec, smallvec};
 use std::ops::Range;
-use tandem_merge::{Draft, Elements, Kind, score};
+use tandem_merge::{Bounds, Draft, Elements, Kind, Wanted, score};
 use tandem_proto::{CommandId, Reply};
 
 /// Most members of a sorted set that is stored without its order by score.
@@ -36,6 +37,24 @@ impl<'a> Span<'a> {
             By::Score => Self::Scores(Scores::parse(min, max)?),
             By::Name => Self::Names(Names::parse(min, max)?),
         })
+    }
+
+    /// Parses the bounds of a removal.
+    fn removed(id: CommandId, bounds: &[&'a [u8]]) -> Result<Self, Refusal> {
+        let by = match id {
+            CommandId::ZRemRangeByRank => By::Rank,
+            CommandId::ZRemRangeByScore => By::Score,
+            _ => By::Name,
+        };
+        Self::parse(by, bounds[0], bounds[1])
+    }
+
+    fn bounds(self) -> Option<Bounds> {
+        match self {
+            Self::Ranks(start, stop) => Some(Bounds::Ranks(start, stop)),
+            Self::Scores(scores) => Some(scores.bounds()),
+            Self::Names(_) => None,
+        }
     }
 
     fn find(self, elements: &Elements<'_>) -> Range<usize> {
@@ -203,12 +222,7 @@ pub(crate) fn remove(
     draft: &mut Draft<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let by = match id {
-        CommandId::ZRemRangeByRank => By::Rank,
-        CommandId::ZRemRangeByScore => By::Score,
-        _ => By::Name,
-    };
-    let span = Span::parse(by, args[2], args[3])?;
+    let span = Span::removed(id, &args[2..])?;
     is_zset(draft, args[1])?;
     let mut found: Vec<Vec<u8>> = Vec::new();
     match span {
@@ -233,4 +247,36 @@ pub(crate) fn remove(
     }
     reply.integer(found.len() as i64);
     Ok(())
+}
+
+/// Returns the number of members that a removal of a range takes from a sorted set.
+pub(crate) fn removed_count(id: CommandId, args: &[&[u8]], draft: &Draft<'_>) -> usize {
+    let span = Span::removed(id, &args[2..]);
+    span.map_or(0, |span| span.find(&draft.by_score(args[1])).len())
+}
+
+/// Returns the members that a command on a range uses, given its words after the key.
+pub(crate) fn wanted<'a>(id: CommandId, words: &[&[u8]]) -> SmallVec<[Wanted<'a>; 2]> {
+    if matches!(id, CommandId::ZRemRangeByRank | CommandId::ZRemRangeByScore) {
+        let bounds = Span::removed(id, words).ok().and_then(Span::bounds);
+        return bounds.map(Wanted::Removed).into_iter().collect();
+    }
+    let is_count = id == CommandId::ZCount;
+    let id = if is_count {
+        CommandId::ZRangeByScore
+    } else {
+        id
+    };
+    let Ok(request) = RangeRequest::parse(id, words) else {
+        return SmallVec::new();
+    };
+    match request.span.bounds() {
+        Some(Bounds::Ranks(start, stop)) if request.is_reversed => {
+            smallvec![Wanted::Range(Bounds::Ranks(-1 - stop, -1 - start))]
+        }
+        Some(Bounds::Scores(min, max)) if is_count || request.count >= 0 => {
+            smallvec![Wanted::Scored(min, &[]), Wanted::Scored(max, &[])]
+        }
+        bounds => bounds.map(Wanted::Range).into_iter().collect(),
+    }
 }

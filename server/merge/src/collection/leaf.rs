@@ -8,20 +8,20 @@
 //! An element that was written by the same record as the base needs no dot. A leaf that is a whole collection or
 //! part of a list has no keys: they are computed when needed. A small collection may use the denser form of [`slots`].
 
+mod builder;
 mod check;
 mod convert;
 mod run;
 mod slots;
 mod splice;
 
+pub(crate) use builder::LeafBuilder;
 pub(crate) use run::Run;
 pub(crate) use splice::Splice;
 
 use super::order::{Order, Target};
 use crate::cell::Cell;
-use crate::cell::written::{
-    UNWRITTEN, WRITTEN_BYTES, Written, set_written, u32_at, u64_at, written_at,
-};
+use crate::cell::written::{WRITTEN_BYTES, Written, u32_at, u64_at, written_at};
 use crate::codec::{take_varint, unzigzag, zigzag};
 use crate::origin::OriginIndex;
 use slots::Slots;
@@ -31,8 +31,45 @@ use std::sync::Arc;
 
 /// Maximum number of elements in a leaf.
 pub(crate) const ROWS_MAX: usize = 64;
-/// Size in bytes at which a leaf is full. Only a leaf with a single element may be larger.
+/// Size in bytes at which any leaf is full. Only a leaf with a single element may be larger.
 pub(crate) const BYTES_MAX: usize = 4096;
+
+/// The most bytes that a leaf may have, unless it has a single element.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Limit {
+    /// [`BYTES_MAX`]. For a whole collection, and for one that is mostly changed at its ends.
+    Wide,
+    /// For a tree that is changed anywhere. Each change writes a whole leaf to disk, so that has about 1 KiB of names
+    /// and values. Short elements fill all rows before they reach it, which keeps their share of the inner nodes small.
+    Narrow,
+}
+
+impl Limit {
+    /// Returns the limit for the leaves of a tree that has several.
+    #[inline]
+    pub(crate) fn of(order: Order<'_>) -> Self {
+        if order.is_queue() {
+            Self::Wide
+        } else {
+            Self::Narrow
+        }
+    }
+
+    /// Returns the limit in bytes for a leaf with this many elements.
+    #[inline]
+    pub(crate) fn bytes(self, len: usize) -> usize {
+        const CONTENT_BYTES: usize = 1024;
+        /// A little more than the usual size of an element besides its name and value.
+        const OVERHEAD_BYTES: usize = 24;
+        /// Two elements of a kilobyte still share a leaf, which halves the number of their pages.
+        const PAIR_BYTES: usize = 2560;
+        match self {
+            Self::Wide => BYTES_MAX,
+            Self::Narrow if len <= 2 => PAIR_BYTES,
+            Self::Narrow => CONTENT_BYTES + OVERHEAD_BYTES * len,
+        }
+    }
+}
 
 /// Overhead of an `Arc` allocation in bytes: its reference counts.
 pub(crate) const SHARED_BYTES: usize = 16;
@@ -269,8 +306,8 @@ impl<'a> Leaf<'a> {
     }
 
     #[inline]
-    pub(crate) fn is_full(self) -> bool {
-        self.len >= ROWS_MAX || self.used().len() >= BYTES_MAX
+    pub(crate) fn is_full(self, limit: Limit) -> bool {
+        self.len >= ROWS_MAX || self.used().len() >= limit.bytes(self.len + 1)
     }
 
     /// Whether the leaf can certainly take this element without a split.
@@ -477,72 +514,4 @@ fn set_end(to: &mut [u8], end: usize) {
 #[inline]
 fn count_byte(count: usize) -> u8 {
     u8::try_from(count).expect("a leaf is split when it exceeds ROWS_MAX")
-}
-
-/// Builds a leaf from sorted elements.
-#[derive(Debug, Default)]
-pub(crate) struct LeafBuilder {
-    base: Option<Written>,
-    /// Key and end of each element.
-    rows: Vec<(u64, usize)>,
-    elements: Vec<u8>,
-}
-
-impl LeafBuilder {
-    pub(crate) fn is_empty(&self) -> bool {
-        self.rows.is_empty()
-    }
-
-    pub(crate) fn is_full(&self) -> bool {
-        self.rows.len() >= ROWS_MAX || self.elements.len() >= BYTES_MAX - 8 * ROWS_MAX
-    }
-
-    /// Whether it has several elements, all with the same key.
-    pub(crate) fn has_one_key(&self) -> bool {
-        matches!(&self.rows[..], [(first, _), .., (last, _)] if first == last)
-    }
-
-    pub(crate) fn push(&mut self, key: u64, row: &LeafRow<'_>) {
-        if self.is_empty() {
-            self.rows.reserve(ROWS_MAX);
-            self.elements.reserve(BYTES_MAX / 4);
-        }
-        if let Content::Plain(written) = row.content {
-            self.base.get_or_insert(written);
-        }
-        for part in row.encode(self.base.unwrap_or(UNWRITTEN)).parts() {
-            self.elements.extend_from_slice(part);
-        }
-        self.rows.push((key, self.elements.len()));
-    }
-
-    /// Adds elements of another leaf.
-    pub(crate) fn extend(&mut self, leaf: Leaf<'_>, range: Range<usize>, order: Order<'_>) {
-        for index in range {
-            self.push(leaf.key(index, order), &leaf.row(index));
-        }
-    }
-
-    /// Returns the leaf and resets the builder.
-    pub(crate) fn finish(&mut self, is_keyed: bool) -> Arc<[u8]> {
-        let is_wide = self.elements.len() > usize::from(u16::MAX);
-        let (count, width) = (self.rows.len(), if is_wide { 4 } else { 2 });
-        let ends = HEAD + if is_keyed { 8 * count } else { 0 };
-        let first = ends + width * count;
-        let leaf = allocate(first + self.elements.len(), |bytes| {
-            bytes[0] = if is_keyed { KEYED } else { 0 } | if is_wide { WIDE } else { 0 };
-            bytes[1] = count_byte(count);
-            set_written(bytes, 2, self.base.take().unwrap_or(UNWRITTEN));
-            for (to, (key, _)) in bytes[HEAD..ends].chunks_exact_mut(8).zip(&self.rows) {
-                to.copy_from_slice(&key.to_le_bytes());
-            }
-            for (to, (_, end)) in bytes[ends..first].chunks_exact_mut(width).zip(&self.rows) {
-                set_end(to, *end);
-            }
-            bytes[first..].copy_from_slice(&self.elements);
-        });
-        self.rows.clear();
-        self.elements.clear();
-        leaf
-    }
 }

@@ -104,7 +104,7 @@ fn prefix_key(name: &[u8]) -> u64 {
 }
 
 /// Maps scores to numbers in the same order. Both zeros are equal.
-fn ascending(score: f64) -> u64 {
+pub(crate) fn ascending(score: f64) -> u64 {
     let bits = (score + 0.0).to_bits();
     if bits >> 63 == 0 {
         bits | 1 << 63

@@ -15,6 +15,7 @@ mod disk;
 mod ends;
 mod iter;
 mod listing;
+mod missing;
 mod redot;
 mod residency;
 
@@ -22,6 +23,7 @@ pub use branch::Subtree;
 pub(crate) use builder::RowsBuilder;
 pub(crate) use disk::NewNode;
 pub(crate) use iter::Places;
+pub use missing::MissingPages;
 pub(crate) use redot::Redot;
 
 use super::leaf::{Leaf, LeafRow, SHARED_BYTES};
@@ -197,15 +199,6 @@ impl Rows {
         self.held_node(target).held()
     }
 
-    /// Returns the first page on the path to the target that is not in memory.
-    pub(crate) fn missing_page(&self, target: &Target<'_>) -> Option<PageId> {
-        match self.held_node(target) {
-            Node::Branch(branch) => Some(branch.id),
-            Node::Page(page) if page.held().is_empty() => Some(page.id),
-            _ => None,
-        }
-    }
-
     /// Descends towards the target as far as possible without a read.
     #[inline]
     fn held_node(&self, target: &Target<'_>) -> &Node {
@@ -252,6 +245,14 @@ impl Rows {
             node = &children[at].node;
         }
         count + self.leaf(node).partition_point(&mut before)
+    }
+
+    /// Returns the number of elements with a key below `key`. Unlike [`partition_point`](Self::partition_point), it reads
+    /// a single path.
+    pub(crate) fn count_below(&self, key: u64, order: Order<'_>) -> usize {
+        let name = &[];
+        let (Ok(count) | Err(count)) = self.rank(&Target { order, key, name });
+        count
     }
 
     /// Returns the first element of a subtree.

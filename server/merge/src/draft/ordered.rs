@@ -12,7 +12,7 @@ use super::Draft;
 use super::amendments::{Amended, Amendments, Source};
 use super::pending::Pending;
 use crate::cell::written::UNWRITTEN;
-use crate::collection::order::{Order, Target};
+use crate::collection::order::{Order, Target, ascending};
 use crate::collection::rows::Rows;
 use crate::effect::Kind;
 use crate::object::{Object, Table};
@@ -194,6 +194,21 @@ impl<'a> Elements<'a> {
             }
         }
         open.start
+    }
+
+    /// Returns the number of members with a score below `bound`, or up to it if `is_inclusive`. Only for the order by
+    /// score.
+    pub fn count_below(&self, bound: f64, is_inclusive: bool) -> usize {
+        let end = ascending(bound) + u64::from(is_inclusive);
+        if self.amendments.is_none() {
+            return self.rows().count_below(end, self.order);
+        }
+        self.partition_point(|name, value| self.order.key(name, value) < end)
+    }
+
+    /// Whether a sample of the elements finds some that are only on disk.
+    pub fn is_partly_on_disk(&self) -> bool {
+        self.table.shown().is_partly_on_disk()
     }
 
     /// Calls `each` with the values, beginning on one side, until it returns false. Unlike [`Self::range`], this does

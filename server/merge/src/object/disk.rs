@@ -15,11 +15,16 @@ use crate::collection::order::{Order, Target};
 use crate::collection::pages::{PageId, Pages};
 use crate::collection::rows::{NewNode, Subtree};
 use crate::effect::{CellId, Effect, Kind};
+use crate::kind::Sorting;
 use crate::origin::Origins;
 use std::ops::Range;
 use std::sync::Arc;
 
 const PAGED: u8 = 3;
+/// A collection whose changes are scattered is stored as pages from this fraction of the size of a large one on.
+const SCATTERED_DIVISOR: usize = 16;
+/// Memory per element from which its sort key and its share of a parent add little to its size on disk.
+const COMPACT_BYTES_MIN: usize = 100;
 
 /// A page that has to be written.
 #[derive(Debug)]
@@ -75,17 +80,52 @@ impl Object {
         }
     }
 
-    /// Whether the object is stored as pages. That begins at a size of `bytes_min`, and lasts while the object has
-    /// several leaves.
+    /// Whether any of its leaves may be on disk.
+    pub fn has_pages(&self) -> bool {
+        matches!(&self.0, Repr::General(general) if general.tables.iter().any(Table::has_pages))
+    }
+
+    /// Whether a checkpoint stores the object as pages. That lasts while it has several leaves. It begins when the
+    /// object [is large](Self::is_large), and earlier for a hash, set or sorted set. Unless the volume `has_room`, it
+    /// begins early only where pages take little more space than one row.
+    pub fn is_stored_as_pages(&self, large_bytes: usize, has_room: bool) -> bool {
+        let Repr::General(general) = &self.0 else {
+            return false;
+        };
+        // The pages of a sorted set have each member twice.
+        let is_compact = |table: &Table| {
+            table.kind != Kind::Zset && table.heap_bytes() >= COMPACT_BYTES_MIN * table.len()
+        };
+        let begins_early = |table: &Table| {
+            table.kind.sorting() == Sorting::Hash && (has_room || is_compact(table))
+        };
+        let bytes_min = if general.tables.iter().any(begins_early) {
+            large_bytes / SCATTERED_DIVISOR
+        } else {
+            large_bytes
+        };
+        self.has_pages() || self.is_large(bytes_min)
+    }
+
+    /// Whether the object is a collection of several leaves and at least `bytes_min`, in memory or on disk. Reads no page.
     pub fn is_large(&self, bytes_min: usize) -> bool {
         let Repr::General(general) = &self.0 else {
             return false;
         };
-        let is_large = general.heap_bytes() >= bytes_min;
-        let mut tables = general.tables.iter();
         // A string is always read as a whole.
         let has_leaves = |table: &Table| table.kind != Kind::String && table.shown().is_tree();
-        tables.any(|table| table.has_pages() || (is_large && has_leaves(table)))
+        (general.tables.iter().any(has_leaves) || self.has_pages())
+            && (general.heap_bytes() >= bytes_min || self.whole_bytes() >= bytes_min)
+    }
+
+    /// Returns the heap usage with all leaves loaded, or `usize::MAX` if that takes a read. Visits the inner nodes that
+    /// are not on disk, so it is meant for an object that is not [large](Self::is_large).
+    pub fn whole_bytes(&self) -> usize {
+        let Repr::General(general) = &self.0 else {
+            return self.heap_bytes();
+        };
+        let stored: Option<usize> = general.tables.iter().map(Table::stored_bytes).sum();
+        stored.map_or(usize::MAX, |bytes| bytes + general.heap_bytes())
     }
 
     /// Whether the object has thousands of pages. [`heap_bytes`](Self::heap_bytes) omits those that are cached.

@@ -251,9 +251,10 @@ fn encode_general(general: &General, out: &mut Vec<u8>) {
     for table in &general.tables {
         out.push(table.kind as u8);
         put_varint(out, table.len() as u64);
-        for row in table.rows() {
+        table.visit(&mut |row| {
             encode_row(&row, out);
-        }
+            true
+        });
     }
 }
 

@@ -1,11 +1,13 @@
-//! Runs a long command on documents or a filter on another thread, and without a lock.
+//! Runs a long command on another thread, and without a lock: one on documents or a filter, or the removal of many
+//! elements from the disk.
 //!
 //! ```text
 //! I/O thread     admit ─▶ begin                            admit again ─▶ lock, compare, commit ─▶ reply
 //! other thread              └─▶ copy the keys ─▶ execute ──────┘
 //! ```
 //!
-//! If a key has changed meanwhile, a write begins again. Its last attempt runs under the lock, like any command.
+//! If a key has changed meanwhile, a write begins again. Its last attempt runs under the lock, like any command. For a
+//! removal that is the second one, which gets the pages that the first has read.
 
 use super::context::Context;
 use super::data;
@@ -14,18 +16,21 @@ use super::resolve::database;
 use super::step::Step;
 use super::waiters::serve_waiting;
 use crate::notify::keyspace_events::Ran;
-use crate::state::detached::{Circumstances, Detached, Outcome};
+use crate::state::detached::{Attempted, Circumstances, Detached, Outcome};
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
 use std::iter::StepBy;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Instant;
-use tandem_execute::{Env, Style, execute, visits_much_json};
+use tandem_execute::{
+    Env, Style, execute, may_remove_many, removes_many_from_disk, visits_much_json,
+};
 use tandem_merge::{EffectWriter, Kind, Stamp};
 use tandem_proto::{CommandId, CommandSpec, Group, Protocol, Reply};
 use tandem_store::database::DetachedKeys;
 use tandem_store::hash::hash_key;
+use tandem_store::tree::PageSupply;
 use tandem_store::{Access, Database, Locked, StoreError};
 use tokio::sync::oneshot;
 
@@ -45,6 +50,7 @@ pub(super) fn may_be_long(step: Step<'_>) -> bool {
         CommandId::BfLoadChunk => has_long_argument(args),
         CommandId::Restore | CommandId::RestoreAsking => args[3].first() == Some(&MODULE_DUMP),
         CommandId::Dump => true,
+        id if may_remove_many(id, args) => true,
         CommandId::JsonMSet => args.len() % 3 == 1 && args.len() / 3 <= KEYS_MAX,
         CommandId::JsonMGet => args.len() - 2 <= KEYS_MAX,
         CommandId::JsonDebug => args.len() > 2,
@@ -79,7 +85,7 @@ fn is_long(context: &Context<'_>, step: Step<'_>) -> Result<bool, StoreError> {
     if has_long_argument(args) {
         return Ok(true);
     }
-    if spec.group != Group::Json && spec.id != CommandId::Dump {
+    if spec.group != Group::Json && spec.id != CommandId::Dump && !may_remove_many(spec.id, args) {
         return Ok(false);
     }
     for at in key_indexes(spec.id, args.len()) {
@@ -104,6 +110,7 @@ fn is_long_on_key(context: &Context<'_>, step: Step<'_>, at: usize) -> Result<bo
         let visits_much = |words: &[&[u8]]| visits_much_json(spec.id, words, key, &draft);
         match spec.id {
             CommandId::Dump => draft.kind(key).is_some_and(Kind::is_module),
+            id if may_remove_many(id, args) => removes_many_from_disk(id, args, &draft),
             // The same command with only this key.
             CommandId::JsonMGet => visits_much(&[args[0], key, args[args.len() - 1]]),
             CommandId::JsonMSet => visits_much(&[args[0], key, args[at + 1], args[at + 2]]),
@@ -126,11 +133,17 @@ pub(super) fn run(
     let mut attempts = 0;
     if let Some(mut last) = context.session.awaited.detached.take() {
         attempts = last.attempts;
+        let Attempted { outcome, mut pages } = last.attempted.try_recv().unwrap_or_default();
         if last.circumstances == circumstances
-            && let Ok(outcome) = last.outcome.try_recv()
-            && let Some(flow) = finish(context, step, outcome, reply)?
+            && let Some(outcome) = outcome
+            && let Some(flow) = finish(context, step, outcome, &mut pages, reply)?
         {
             return Ok(flow);
+        }
+        if may_remove_many(step.spec.id, step.args) {
+            return pages
+                .serve(|| data::run(context, step, reply))
+                .map(|()| Flow::Next);
         }
     }
     if attempts == ATTEMPTS_MAX || !is_long(context, step)? {
@@ -146,19 +159,20 @@ pub(super) fn run(
         protocol: reply.protocol(),
         reply_bytes_max: reply.bytes_left(),
     };
-    let (sender, outcome) = oneshot::channel();
+    let (sender, attempted) = oneshot::channel();
     context.session.awaited.detached = Some(Box::new(Detached {
         attempts: attempts + 1,
         circumstances,
-        outcome,
+        attempted,
     }));
     let server = Arc::clone(context.server);
     Ok(Flow::RetryAfter(Box::pin(async move {
         let _slot = server.read_slots.take(Extent::Key).await;
+        let (outcome, pages) =
+            tokio::task::block_in_place(|| PageSupply::fill(|| attempt.run(&server)));
         // A lasting error is reported by the attempt under the lock.
-        if let Ok(Some(outcome)) = tokio::task::block_in_place(|| attempt.run(&server)) {
-            drop(sender.send(outcome));
-        }
+        let outcome = outcome.ok().flatten();
+        drop(sender.send(Attempted { outcome, pages }));
         Vec::new()
     })))
 }
@@ -168,6 +182,7 @@ fn finish(
     context: &mut Context<'_>,
     step: Step<'_>,
     outcome: Outcome,
+    pages: &mut PageSupply,
     reply: &mut Reply<'_>,
 ) -> Result<Option<Flow>, StoreError> {
     let Context {
@@ -185,6 +200,9 @@ fn finish(
     if must_be_current && !locked.is_at(&keys, &outcome.version)? {
         return Ok(None);
     }
+    // Otherwise the commit would copy each node that it changes.
+    drop(outcome.version);
+    *pages = PageSupply::default();
     let notifier = &server.frontend.notifier;
     let before = locked.read(|view| notifier.snapshot(spec, args, view))?;
     turn.effects = outcome.effects;

@@ -1,6 +1,6 @@
 //! Copies the objects of a database, and writes the copies to an RDB file.
 
-use super::snapshot::copy_bytes;
+use super::snapshot::{copy, copy_bytes};
 use super::source::LIBRARIES_KEY;
 use std::collections::BTreeMap;
 use tandem_execute::{KeyState, RdbWriter};
@@ -21,7 +21,7 @@ pub(crate) fn copy_objects(database: &Database, cursor: u64) -> Result<(Copies, 
     let (mut objects, mut bytes) = (Vec::new(), 0);
     let next = database.scan(cursor, 1, &|| true, |object, _| {
         bytes += copy_bytes(object);
-        objects.push((database.number, object.clone()));
+        objects.push((database.number, copy(object)));
         bytes >= STEP_BYTES
     })?;
     Ok((objects, next))

@@ -6,6 +6,7 @@ use tandem_merge::Object;
 use tandem_proto::StoredDatabase;
 use tandem_store::SYSTEM;
 use tandem_store::hash::hash_key;
+use tandem_store::read_copies;
 
 /// Estimated memory for one entry, besides its key and object.
 const ENTRY_BYTES: usize = 96;
@@ -28,13 +29,26 @@ pub(super) struct Snapshot {
     saved_bytes: usize,
 }
 
-/// Returns the memory that a copy of an object takes.
+/// Returns the memory that a [`copy`] of an object takes.
 pub(super) fn copy_bytes(object: &Object) -> usize {
     if object.is_large(SHARED_BYTES) {
         SHARED_BYTES
     } else {
-        ENTRY_BYTES + object.heap_bytes()
+        ENTRY_BYTES + object.whole_bytes()
     }
+}
+
+/// Copies an object. Unless it is large, the copy needs no page that a checkpoint could remove.
+pub(super) fn copy(object: &Object) -> Object {
+    let mut copy = object.clone();
+    if object.has_pages()
+        && !object.is_large(SHARED_BYTES)
+        && read_copies(|| copy.detach()).is_err()
+    {
+        // Writing it reports the error.
+        return object.clone();
+    }
+    copy
 }
 
 impl Snapshot {
@@ -63,7 +77,7 @@ impl Snapshot {
         if place >= self.next && self.changed.insert((place, key.to_vec())) {
             self.changed_bytes += ENTRY_BYTES + key.len();
             self.saved_bytes += before.map_or(0, copy_bytes);
-            self.saved.extend(before.map(|it| (database, it.clone())));
+            self.saved.extend(before.map(|it| (database, copy(it))));
         }
     }
 

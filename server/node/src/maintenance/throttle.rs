@@ -127,10 +127,7 @@ impl Throttle {
         }
         let reserve_bytes = instance.reserve.get().map_or(0, |it| it.bytes(space));
         let while_compacting = self.pacer.rate_for_space(space, reserve_bytes, true)?;
-        let mut databases = instance.store.opened();
-        if databases
-            .any(|it| it.compaction_report().pending_bytes > 0 && it.compaction_stall().is_none())
-        {
+        if instance.store.opened().any(|it| it.is_compacting()) {
             return Some(while_compacting);
         }
         self.pacer.rate_for_space(space, reserve_bytes, false)

@@ -12,6 +12,7 @@ use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
+use tandem_execute::wanted_elements;
 use tandem_instance::Instance;
 use tandem_instance::base::inbox::Inbox;
 use tandem_instance::base::log_limiter::LogLimiter;
@@ -67,11 +68,14 @@ impl Batch {
         if let Some(database) = instance.store.get(number) {
             if connection.loaded > 0 {
                 self.count = self.count.min(connection.loaded);
-            } else if database.cells.read_ahead().is_some()
+            }
+            if (connection.loaded == 0 || connection.round.is_some())
+                && database.cells.reads_ahead()
                 && self.begin_loading(server, connection, inbox)
             {
                 return false;
             }
+            connection.round = None;
             if self.count > 1 {
                 self.fetch(instance, &database.cells, connection.parts().0);
             }
@@ -215,7 +219,7 @@ impl Batch {
         self.count > 0
     }
 
-    /// Holds the connection while the keys of its commands are read. Returns false if all are in memory.
+    /// Holds the connection for a round of reads for its commands. Returns false if they need none.
     #[cold]
     fn begin_loading(
         &mut self,
@@ -223,6 +227,7 @@ impl Batch {
         connection: &mut Connection,
         inbox: &Arc<Inbox>,
     ) -> bool {
+        let last = connection.round.take().unwrap_or_default();
         let (mut input, session, _) = connection.parts();
         let instance = &server.instance;
         let mut lists: BTreeMap<StoredDatabase, Option<ReadAhead<'_>>> = BTreeMap::new();
@@ -230,17 +235,18 @@ impl Batch {
             let args = command.args.view(input);
             if let Some(spec) = command.lookup.spec.filter(|_| !args.is_empty()) {
                 let words: SmallVec<[&[u8]; 8]> = args.iter().collect();
+                let wanted = wanted_elements(spec.id, &words);
                 for key in spec.keys_in(&words) {
                     let Some(number) = instance.shards.served_database_of(key, session.database)
                     else {
                         continue;
                     };
-                    let begin = || instance.store.get(number)?.cells.read_ahead();
+                    let begin = || instance.store.get(number)?.cells.read_ahead(&last);
                     let Some(ahead) = lists.entry(number).or_insert_with(begin) else {
                         continue;
                     };
                     match commands::access(server, spec, args.len()) {
-                        Access::Any => ahead.add(key, command.lookup.element(args)),
+                        Access::Any => ahead.add(key, &wanted),
                         Access::Replace => ahead.add_replaced(key),
                     }
                 }
@@ -254,9 +260,11 @@ impl Batch {
         }
         self.reader.share_among(server.workers());
         let waiter = Arc::new(Loading::new(inbox, session.ticket()));
+        let mut round = last.next();
         for ahead in lists {
-            ahead.start(&mut self.reader, &waiter);
+            ahead.start(&mut round, &mut self.reader, &waiter);
         }
+        connection.round = round.has_more().then_some(round);
         (connection.hold, connection.loaded) = (Hold::Loading, self.count);
         true
     }

@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 use tandem_instance::patience::Stake;
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
+use tandem_store::cells::Round;
 
 /// Size of a read. Connections that have sent more than this get a larger buffer.
 const READ_BYTES: usize = 64 << 10;
@@ -59,6 +60,8 @@ pub(crate) struct Connection {
     pub wait: Option<Wait>,
     /// Number of the next commands for which the disk was read ahead.
     pub loaded: usize,
+    /// The last round of reads for them, if another one has to follow.
+    pub round: Option<Round>,
     /// Whether a script of the client runs on another thread.
     pub runs_script: bool,
     /// Whether to close the connection after all replies were sent.
@@ -105,6 +108,7 @@ impl Connection {
             hold: Hold::Open,
             wait: None,
             loaded: 0,
+            round: None,
             runs_script: false,
             closing: false,
             successor: None,

@@ -4,6 +4,7 @@ use std::time::Duration;
 use tandem_merge::{Concurrency, EffectWriter};
 use tandem_proto::StoredDatabase;
 use tandem_store::database::KeyVersion;
+use tandem_store::tree::PageSupply;
 use tokio::sync::oneshot;
 
 /// A command that runs on a copy of its keys.
@@ -12,8 +13,15 @@ pub struct Detached {
     /// Number of attempts, including this one.
     pub(crate) attempts: u8,
     pub(crate) circumstances: Circumstances,
-    /// Stays empty if the keys could not be copied or read.
-    pub(crate) outcome: oneshot::Receiver<Outcome>,
+    pub(crate) attempted: oneshot::Receiver<Attempted>,
+}
+
+/// All that an attempt leaves.
+#[derive(Debug, Default)]
+pub(crate) struct Attempted {
+    /// `None` if the keys could not be copied or read.
+    pub(crate) outcome: Option<Outcome>,
+    pub(crate) pages: PageSupply,
 }
 
 /// The state of the instance, a change of which voids an attempt.

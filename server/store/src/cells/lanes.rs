@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tandem_merge::overruled::{Found, Search};
-use tandem_merge::{Context, Effect, EffectReader, Object};
+use tandem_merge::{Context, Effect, EffectReader, MissingPages, Object};
 use tandem_proto::StoredDatabase;
 
 /// Longest wait for stripes. A script may hold one for long, and readers of the others must not wait for it.
@@ -63,18 +63,18 @@ impl<'r> Part<'r> {
     /// Returns the amount of data on disk that it needs for its object. `was_cold` says that it has loaded the object.
     fn cold_bytes(&self, object: &Object, was_cold: bool) -> usize {
         let loaded_bytes = if was_cold { object.heap_bytes() } else { 0 };
-        if !object.is_large(usize::MAX) {
+        if !object.has_pages() {
             return loaded_bytes;
         }
-        let mut leaves: usize = 0;
+        let mut missing = MissingPages::new(&|_| false);
         let mut reader = EffectReader::new(self.effects);
         while let Ok(Some(effect)) = reader.next_effect() {
-            if let Some(wanted) = wanted_by(&effect) {
-                leaves += usize::from(object.missing_page(wanted).is_some());
+            for wanted in wanted_by(&effect) {
+                object.find_missing(wanted, &mut missing);
             }
         }
         // A list or stream that was just loaded needs the leaf at one end.
-        loaded_bytes + leaves.max(usize::from(was_cold)) * COLD_LEAF_BYTES
+        loaded_bytes + missing.pages.len().max(usize::from(was_cold)) * COLD_LEAF_BYTES
     }
 }
 

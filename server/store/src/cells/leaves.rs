@@ -47,19 +47,20 @@ impl Leaves {
         state.into()
     }
 
-    /// Notes the pages of the state that the tree currently has for a key.
+    /// Notes the pages of the state that the tree currently has for a key. Returns [its size](Object::whole_bytes).
     pub(super) fn replace(
         &mut self,
         scope: &ReadScope,
         tree: &Tree,
         hash: u64,
         key: &Slice,
-    ) -> Result<(), StoreError> {
-        if let Some(state) = tree.get(hash, key)?.filter(|state| is_paged(state)) {
-            self.replaced
-                .append(&mut tree.load(scope, key, &state)?.subtrees());
-        }
-        Ok(())
+    ) -> Result<usize, StoreError> {
+        let Some(state) = tree.get(hash, key)?.filter(|state| is_paged(state)) else {
+            return Ok(0);
+        };
+        let old = tree.load(scope, key, &state)?;
+        self.replaced.append(&mut old.subtrees());
+        Ok(old.whole_bytes())
     }
 
     /// Returns the pages that only the replaced states have, in ascending order.

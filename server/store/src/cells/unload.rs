@@ -45,8 +45,9 @@ impl Cells {
     /// ones that are left, up to about `wanted` bytes. Returns the bytes gained.
     pub fn unload_slice(&self, at: usize, slice: usize, wanted: usize) -> usize {
         yield_core();
+        let tree = self.tree();
         let mut stripe = self.stripes[at].lock();
-        let before = stripe.bytes;
+        let before = stripe.bytes + tree.pages().held_bytes();
         stripe.unload(slice, |mut object| {
             let flags = object.flags();
             if flags & (flags::DIRTY | flags::FLUSHING) != 0 {
@@ -58,8 +59,14 @@ impl Cells {
             let is_kept = is_large && self.keeps_large(&object, is_touched);
             is_touched || is_kept
         });
-        let mut gained = before - stripe.bytes;
-        let paged: SmallVec<[u64; 4]> = stripe.paged_in(slice).collect();
+        // Objects take their cached pages with them. Other threads may have cached some meanwhile.
+        let mut gained = before.saturating_sub(stripe.bytes + tree.pages().held_bytes());
+        let mut paged: SmallVec<[u64; 4]> = stripe.paged_in(slice).collect();
+        paged.retain(|hash| stripe.keep_paged(*hash));
+        // A search of many small collections is not worth a few leaves.
+        if paged.len() > 1 && tree.pages().held_bytes() < stripe.bytes {
+            return gained;
+        }
         drop(stripe);
         for hash in paged {
             let mut passed = 0;

@@ -30,6 +30,8 @@ const STUB_DIVISOR: usize = 128;
 
 /// Largest size of an object's rows, as a multiple of its memory. Its stub and the index by time repeat its key.
 const ROWS_GROWTH: u64 = 3;
+/// Least size of a page, as a multiple of its tombstone.
+const BYTES_PER_TOMBSTONE_BYTE: u64 = 32;
 
 /// The dirty objects that a run has written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,7 +53,7 @@ impl Cells {
         last_record: &AtomicLsn,
         seal: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
-        self.ingest_part(tree, counts, (last_record, u64::MAX), seal)
+        self.ingest_part(tree, counts, last_record, None, seal)
             .map(drop)
     }
 
@@ -60,32 +62,32 @@ impl Cells {
         &self,
         tree: &Arc<Tree>,
         counts: &mut Counts,
-        (last_record, bytes_max): (&AtomicLsn, u64),
+        last_record: &AtomicLsn,
+        bytes_max: Option<u64>,
         seal: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<Extent, StoreError> {
         let mut leaves = Leaves::default();
         tree.pages().reset_changed();
         let copies = self.begin_run();
         // A run that lists a copy must have its source and its target.
-        let mut room_bytes = if copies.is_empty() {
-            bytes_max
-        } else {
-            u64::MAX
-        };
+        let bytes_max = bytes_max.filter(|_| copies.is_empty());
+        let mut run_bytes: u64 = 0;
         let mut extent = Extent::Whole;
         let mut index_state = None;
         let result = tree.ingest(|scope, sink| {
             let mut stubs = Stubs::new(tree, self.large_bytes / STUB_DIVISOR);
             let mut index = IndexEdits::new(tree);
+            let has_room = tree.has_room_to_double();
             let mut arena = Vec::new();
             let mut spans: Vec<Span> = Vec::new();
             for id in SliceId::all() {
-                if room_bytes == 0 && self.skip(id) {
+                if bytes_max.is_some_and(|max| run_bytes >= max) && self.skip(id) {
                     extent = Extent::Part;
                     continue;
                 }
-                let (grown, changes, bytes) = self.take_dirty(scope, id, &mut arena, &mut spans);
-                room_bytes = room_bytes.saturating_sub(ROWS_GROWTH * bytes as u64);
+                let (grown, changes, bytes) =
+                    self.take_dirty(scope, id, has_room, &mut arena, &mut spans);
+                run_bytes = run_bytes.saturating_add(ROWS_GROWTH * bytes as u64);
                 *counts += grown;
                 for span in &spans {
                     for former in changes.former_of(span.hash) {
@@ -97,13 +99,17 @@ impl Cells {
                 }
                 for (span, key, mut state) in detach_sorted(&mut spans, &mut arena) {
                     if span.was_paged {
-                        leaves.replace(scope, tree, span.hash, &key)?;
+                        let old_bytes = leaves.replace(scope, tree, span.hash, &key)?;
+                        if span.paged.is_none() {
+                            let removal_bytes = old_bytes as u64 / BYTES_PER_TOMBSTONE_BYTE;
+                            run_bytes = run_bytes.saturating_add(removal_bytes);
+                        }
                     }
-                    if let Some(object) = &span.large {
+                    if let Some(object) = &span.paged {
                         state = Some(leaves.encode(tree, span.hash, &key, object));
                     }
                     stubs.note(&key, state.as_deref());
-                    let due = span.large.as_ref().map_or(Ok(span.due), read_due)?;
+                    let due = span.paged.as_ref().map_or(Ok(span.due), read_due)?;
                     index.add(
                         span.hash,
                         &key,
@@ -152,6 +158,7 @@ impl Cells {
         &self,
         scope: &ReadScope,
         id: SliceId,
+        has_room: bool,
         arena: &mut Vec<u8>,
         spans: &mut Vec<Span>,
     ) -> (Counts, Changes, usize) {
@@ -171,16 +178,16 @@ impl Cells {
             grown += begin_flush(object);
             cleaned += object.heap_bytes();
             let hash = hash_key(object.key());
-            spans.push(Span::copy(hash, object, self.large_bytes, arena));
+            spans.push(Span::copy(hash, object, self.large_bytes, has_room, arena));
         });
         for one in early {
             stripe.keep_change(one.hash, &changes);
-            let copy = |object| Span::copy(one.hash, object, self.large_bytes, arena);
+            let copy = |object| Span::copy(one.hash, object, self.large_bytes, has_room, arena);
             spans.extend(one.object.as_ref().map(copy));
         }
         for span in spans {
             span.was_paged = stripe.paged.contains_key(&span.hash);
-            if let Some(object) = &span.large {
+            if let Some(object) = &span.paged {
                 self.snapshots.note_taken(object.heap_bytes());
                 stripe.paged.entry(span.hash).or_default();
             }

@@ -32,15 +32,6 @@ const PART_PAUSE: Duration = Duration::from_millis(150);
 /// Fraction of the room that a part may take. Compaction needs the rest.
 const PART_OF_ROOM: u64 = 4;
 
-/// The result of an attempt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Written {
-    Whole,
-    Part,
-    /// A flush has replaced the tree.
-    Overtaken,
-}
-
 /// Size of a flushed tree that is worth a checkpoint, which removes it.
 const FLUSHED_BYTES_MIN: u64 = 256 << 10;
 
@@ -142,7 +133,7 @@ impl Database {
 
     /// Writes a checkpoint. Returns false if a flush replaced the tree meanwhile; the caller should then retry.
     pub fn checkpoint(&self) -> Result<bool, StoreError> {
-        Ok(self.attempt_checkpoint(u64::MAX)? == Written::Whole)
+        Ok(self.attempt_checkpoint(None)? == Some(Extent::Whole))
     }
 
     /// Writes a checkpoint. If the volume `is_short` of space or the last one has [lacked room](Self::lacks_room), writes
@@ -155,28 +146,27 @@ impl Database {
         let space = self.disk.space(&self.directory).unwrap_or(Space::UNBOUNDED);
         let rewrite_bytes = 2 * table_bytes(space, self.cells.tree().disk_bytes());
         let bytes_max = space.free_bytes.saturating_sub(rewrite_bytes) / PART_OF_ROOM;
-        let is_compacting =
-            self.compaction_report().pending_bytes > 0 && self.compaction_stall().is_none();
-        if is_compacting && bytes_max < rewrite_bytes {
+        if self.is_compacting() && bytes_max < rewrite_bytes {
             return Ok(());
         }
         // Without any room, a small checkpoint may still free the log.
-        let bytes_max = if bytes_max == 0 { u64::MAX } else { bytes_max };
+        let bytes_max = Some(bytes_max).filter(|bytes| *bytes > 0);
         self.attempt_checkpoint(bytes_max).map(drop)
     }
 
-    /// Writes a run of about `bytes_max` at most, and a manifest if it has all changes.
-    fn attempt_checkpoint(&self, bytes_max: u64) -> Result<Written, StoreError> {
+    /// Writes a run of about `bytes_max` at most, and a manifest if it has all changes. Returns `None` if a flush has
+    /// replaced the tree meanwhile.
+    fn attempt_checkpoint(&self, bytes_max: Option<u64>) -> Result<Option<Extent>, StoreError> {
         let mut upkeep = self.upkeep.lock();
         let begun = Instant::now();
         let is_forced = self.needs_checkpoint.swap(false, Ordering::AcqRel);
         let done = self.write_run(&mut upkeep, is_forced, bytes_max, || self.await_commit());
-        if is_forced && !matches!(done, Ok(Written::Whole)) {
+        if is_forced && !matches!(done, Ok(Some(Extent::Whole))) {
             self.needs_checkpoint.store(true, Ordering::Release);
         }
         let (pause, lacks_room) = match &done {
-            Ok(Written::Whole | Written::Overtaken) => (None, false),
-            Ok(Written::Part) => (Some(PART_PAUSE), true),
+            Ok(Some(Extent::Whole) | None) => (None, false),
+            Ok(Some(Extent::Part)) => (Some(PART_PAUSE), true),
             Err(error) => (
                 Some(RETRY_PAUSE.max(begun.elapsed() * 4)),
                 error.is_out_of_space(),
@@ -202,16 +192,16 @@ impl Database {
         is_forced: bool,
         delay: impl FnOnce(),
     ) -> Result<bool, StoreError> {
-        Ok(self.write_run(upkeep, is_forced, u64::MAX, delay)? == Written::Whole)
+        Ok(self.write_run(upkeep, is_forced, None, delay)? == Some(Extent::Whole))
     }
 
     fn write_run(
         &self,
         upkeep: &mut Upkeep,
         is_forced: bool,
-        bytes_max: u64,
+        bytes_max: Option<u64>,
         delay: impl FnOnce(),
-    ) -> Result<Written, StoreError> {
+    ) -> Result<Option<Extent>, StoreError> {
         let ((replay_from, serve_from), history, stamp, tree, retired) = {
             // A flush holds all stripes from appending its record until it has replaced the tree. Locking one stripe
             // therefore gives the tree that belongs to this LSN, so a tree is always older than any flush that is
@@ -235,7 +225,7 @@ impl Database {
         // Dead contributions are dropped without a record, so objects can be dirty although the log has not grown.
         let is_clean = || self.cells.memory().1.dirty == 0;
         if replay_from == upkeep.replay_from && !upkeep.tree_changed && !is_forced && is_clean() {
-            return Ok(Written::Whole);
+            return Ok(Some(Extent::Whole));
         }
         self.check_complete()?;
         let seal = || {
@@ -244,21 +234,21 @@ impl Database {
             self.options.conflicts.save();
             self.persist_log().map(|()| delay())
         };
-        let (counts, bounds) = (
-            &mut upkeep.tree_counts,
-            (&self.point.last_record, bytes_max),
-        );
-        let ingested = self.cells.ingest_part(&tree, counts, bounds, seal);
+        let counts = &mut upkeep.tree_counts;
+        let last_record = &self.point.last_record;
+        let ingested = self
+            .cells
+            .ingest_part(&tree, counts, last_record, bytes_max, seal);
         if !Arc::ptr_eq(&tree, &self.cells.tree()) {
             // Writes after the flush went to the tree that was removed.
             self.cells.redirty_flushed();
             upkeep.tree_counts = Counts::default();
             upkeep.tree_changed = true;
-            return ingested.map(|_| Written::Overtaken);
+            return ingested.map(|_| None);
         }
         if ingested? == Extent::Part {
             self.cells.flushed();
-            return Ok(Written::Part);
+            return Ok(Some(Extent::Part));
         }
         let manifest = Manifest {
             tree: tree.name(),
@@ -274,7 +264,7 @@ impl Database {
         self.cells.flushed();
         self.cells.forget_copies(&manifest.history.vv);
         self.manifest_stored(upkeep, &tree, replay_from);
-        Ok(Written::Whole)
+        Ok(Some(Extent::Whole))
     }
 }
 

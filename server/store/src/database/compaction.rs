@@ -49,4 +49,9 @@ impl Database {
     pub fn write_rate_max(&self) -> Option<u64> {
         self.cells.tree().write_rate_max()
     }
+
+    /// Whether compaction has work, and is not stalled.
+    pub fn is_compacting(&self) -> bool {
+        self.compaction_report().pending_bytes > 0 && self.compaction_stall().is_none()
+    }
 }

@@ -16,7 +16,6 @@ use tandem_merge::{Draft, Object, Objects, OriginIndex, Origins, Stamp};
 #[derive(Debug)]
 pub struct DetachedKeys<'d> {
     database: &'d Database,
-    objects: Vec<Object>,
     now: Stamp,
     version: KeyVersion,
 }
@@ -30,6 +29,8 @@ pub struct KeyVersion {
     tree: Weak<Tree>,
     origins: Arc<Origins>,
     own: Option<OriginIndex>,
+    /// The copies. The leaves that they share with the keys stay in memory for the commit.
+    objects: Vec<Object>,
 }
 
 #[derive(Debug)]
@@ -67,10 +68,10 @@ impl<'d> Locked<'d> {
             tree: Arc::downgrade(&self.database.cells.tree()),
             origins: self.guards.origins().cloned().unwrap_or_default(),
             own: self.own,
+            objects,
         };
         Ok(DetachedKeys {
             database: self.database,
-            objects,
             now: self.now,
             version,
         })
@@ -118,7 +119,7 @@ impl DetachedKeys<'_> {
 
 impl Objects for DetachedKeys<'_> {
     fn object(&self, key: &[u8]) -> Option<&Object> {
-        self.objects.iter().find(|it| it.key() == key)
+        self.version.objects.iter().find(|it| it.key() == key)
     }
 
     fn packs_json(&self) -> bool {

@@ -94,16 +94,15 @@ impl Database {
         of_lane: &mut LanePasses,
         found: &mut Found,
     ) {
-        if let Some(mut ahead) = self.cells.read_ahead() {
+        self.cells.await_rows(|ahead| {
             for row in rows {
                 if is_long(row) {
                     ahead.add_replaced(&row.at.key);
                 } else {
-                    ahead.add(&row.at.key, None);
+                    ahead.add(&row.at.key, &[]);
                 }
             }
-            ahead.wait();
-        }
+        });
         let mut failure = None;
         for row in rows {
             match self.check_row(row, now) {

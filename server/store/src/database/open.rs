@@ -107,7 +107,7 @@ impl Replay {
     /// Takes the next entry. [`apply_delayed`](Self::apply_delayed) must follow the last one.
     pub(super) fn entry(&mut self, entry: Entry<'_>, origins: &Origins) -> Result<(), StoreError> {
         self.learn(origins);
-        if self.cells.read_ahead().is_some()
+        if self.cells.reads_ahead()
             && self.delayed.len() < DELAYED_MAX
             && entry.payload.len() < DELAYED_BYTES_MAX
         {
@@ -120,11 +120,10 @@ impl Replay {
 
     pub(super) fn apply_delayed(&mut self) -> Result<(), StoreError> {
         let delayed = std::mem::take(&mut self.delayed);
-        if let Some(mut ahead) = self.cells.read_ahead() {
+        self.cells.await_rows(|ahead| {
             let records = delayed.iter().filter(|(class, _)| *class == Class::Record);
             records.for_each(|(_, record)| ahead.add_record(record));
-            ahead.wait();
-        }
+        });
         (delayed.iter()).try_for_each(|(class, payload)| self.apply(*class, payload))
     }
 

@@ -7,10 +7,10 @@
 
 use std::collections::VecDeque;
 
-use tandem_merge::{Object, OriginIndex, PartEnd};
+use tandem_merge::{Object, OriginIndex, PartEnd, is_paged};
 
 use super::Mode;
-use super::image::{visit_range, whole};
+use super::image::visit_range;
 use super::local_range::LocalRange;
 use super::outline::{Found, Outline};
 use super::packed::{PackedObjects, pack_later, pack_object, part_of};
@@ -18,7 +18,7 @@ use super::part::{PartRange, copy_part};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
 use crate::hash::hash_key;
-use crate::tree::{ReadScope, Tree};
+use crate::tree::{ReadScope, States, Tree};
 
 /// Largest number of outlines whose chunks have not arrived.
 pub const OUTLINES_MAX: usize = 64;
@@ -110,7 +110,7 @@ impl Comparison {
             let mut packer = Packer::new(map, &outline);
             drop(match &part {
                 Some(part) => packer.read_part_of_remnant(database, &remnant, part),
-                None => packer.read_range_of_remnant(&remnant, &outline),
+                None => packer.read_range_of_remnant(database, &remnant, &outline),
             });
             found.add(&outline, &packer.packed);
         }
@@ -298,12 +298,20 @@ impl Packer {
 
     fn read_range_of_remnant(
         &mut self,
+        database: &Database,
         remnant: &Tree,
         outline: &Outline<'_>,
     ) -> Result<(), StoreError> {
+        let states = States {
+            tree: remnant,
+            large_bytes: database.options.large_bytes,
+        };
         for row in remnant.scan(outline.first, outline.last) {
             let row = row?;
-            self.add(row.key(), whole(&row));
+            // Without pages, its revision may be unfinished, and the shared rows then refer to those of another tree.
+            let is_readable = !is_paged(row.state()) || remnant.has_pages();
+            let state = is_readable.then(|| states.of_row(&row)).flatten();
+            self.add(row.key(), state.as_deref());
             if self.bytes_left == 0 {
                 break;
             }

@@ -3,14 +3,18 @@
 //! Resident objects are copied and the tree's current version is pinned under the stripe lock. The tree is read
 //! afterwards. It is up to date for all other keys, because a checkpoint keeps its objects in memory until the tree
 //! shows them.
+//!
+//! A collection that is stored as pages, but is not large, is put together again without the lock. If a checkpoint has
+//! removed one of its pages by then, it counts as large, and so is read later under the lock.
 
 use crate::database::Database;
 use crate::error::StoreError;
 use crate::hash::{SLICES, SliceId, hash_key, slice_of, stripe_of};
 use crate::prefetch::prefetch;
 use crate::span::Span;
-use crate::tree::{ReadScope, Stored, TreeError};
-use tandem_merge::{Object, VersionVector, is_paged};
+use crate::tree::{ReadScope, States, Stored, Tree, TreeError};
+use std::sync::Arc;
+use tandem_merge::{Object, VersionVector};
 
 /// A slice is copied whole if it exceeds the wanted size by at most this factor.
 const SLICE_PARTS: usize = 8;
@@ -37,6 +41,7 @@ pub(super) struct Image {
     large_bytes: usize,
     /// Bytes of the objects that were in memory.
     copied: usize,
+    tree: Arc<Tree>,
     stored: Option<Box<dyn Iterator<Item = Result<Stored, TreeError>> + Send>>,
 }
 
@@ -60,23 +65,23 @@ impl Image {
         buffers.arena.clear();
         buffers.spans.clear();
         let at = stripe_of(first);
+        database.cells.warm(SliceId::of(first));
+        let stripe = database.cells.lock_stripe(at);
         let mut image = Self {
             last,
-            vv: VersionVector::new(),
+            vv: database.commit().history.vv.clone(),
             buffers,
             large_bytes: database.options.large_bytes,
             copied: 0,
+            tree: database.cells.tree(),
             stored: None,
         };
-        database.cells.warm(SliceId::of(first));
-        let stripe = database.cells.lock_stripe(at);
-        image.vv = database.commit().history.vv.clone();
         ReadScope::run(|scope| {
             for slice in slice_of(first)..=slice_of(last) {
                 let id = SliceId { stripe: at, slice };
                 let (begin, end) = (id.first(), id.last());
                 let objects: Vec<&Object> = stripe.slice(scope, slice).collect();
-                let bytes: usize = objects.iter().map(|object| object.heap_bytes()).sum();
+                let bytes: usize = objects.iter().map(|it| image.size_of(it)).sum();
                 if begin < first || last < end || bytes > SLICE_PARTS * bytes_max {
                     if !image.copy_part(&objects, first, last, bytes_max) {
                         break;
@@ -90,7 +95,7 @@ impl Image {
                 }
             }
         })?;
-        let tree = database.cells.tree();
+        let tree = &image.tree;
         let last = slice_of(image.last);
         let is_resident = (slice_of(first)..=last).all(|slice| stripe.is_whole(slice));
         if !tree.is_empty() && !is_resident {
@@ -108,6 +113,15 @@ impl Image {
 
     pub(super) fn copied(&self) -> usize {
         self.copied
+    }
+
+    /// Returns the size of an object as far as this image shows it.
+    fn size_of(&self, object: &Object) -> usize {
+        if object.is_large(self.large_bytes) {
+            object.heap_bytes()
+        } else {
+            object.whole_bytes()
+        }
     }
 
     /// Copies all objects of a slice. They are sorted after the stripe is unlocked.
@@ -143,8 +157,11 @@ impl Image {
 
     fn copy(&mut self, hash: u64, object: &Object) {
         let Buffers { arena, spans } = &mut self.buffers;
-        let span = Span::copy(hash, object, self.large_bytes, arena);
+        let span = Span::copy(hash, object, self.large_bytes, true, arena);
         self.copied += span.bytes();
+        if span.paged.is_some() && !object.is_large(self.large_bytes) {
+            self.copied += object.whole_bytes();
+        }
         spans.push(span);
     }
 
@@ -157,9 +174,15 @@ impl Image {
         let Self {
             mut buffers,
             stored,
+            tree,
+            large_bytes,
             ..
         } = self;
-        visit(&buffers, stored.into_iter().flatten(), each)?;
+        let states = States {
+            tree: &tree,
+            large_bytes,
+        };
+        visit(&buffers, stored.into_iter().flatten(), states, each)?;
         buffers.spans.clear();
         Ok(buffers)
     }
@@ -191,6 +214,7 @@ pub(super) fn visit_range(
 fn visit(
     Buffers { arena, spans }: &Buffers,
     mut stored: impl Iterator<Item = Result<Stored, TreeError>>,
+    states: States<'_>,
     mut each: impl FnMut(u64, &[u8], Option<&[u8]>) -> Result<bool, StoreError>,
 ) -> Result<(), StoreError> {
     let mut cold = stored.next().transpose()?;
@@ -199,7 +223,7 @@ fn visit(
         while let Some(older) = &cold
             && (older.hash, older.key()) < (span.hash, key)
         {
-            if !each(older.hash, older.key(), whole(older))? {
+            if !each(older.hash, older.key(), states.of_row(older).as_deref())? {
                 return Ok(());
             }
             cold = stored.next().transpose()?;
@@ -210,21 +234,17 @@ fn visit(
         {
             cold = stored.next().transpose()?;
         }
-        let state = span.state(arena);
-        if (state.is_some() || span.large.is_some()) && !each(span.hash, key, state)? {
+        let joined = span.paged.as_ref().and_then(|it| states.of_object(it));
+        let state = joined.as_deref().or(span.state(arena));
+        if (state.is_some() || span.paged.is_some()) && !each(span.hash, key, state)? {
             return Ok(());
         }
     }
     while let Some(older) = cold {
-        if !each(older.hash, older.key(), whole(&older))? {
+        if !each(older.hash, older.key(), states.of_row(&older).as_deref())? {
             return Ok(());
         }
         cold = stored.next().transpose()?;
     }
     Ok(())
-}
-
-/// Returns the encoded state, unless the object is large.
-pub(super) fn whole(stored: &Stored) -> Option<&[u8]> {
-    Some(stored.state()).filter(|state| !is_paged(state))
 }

@@ -1,4 +1,4 @@
-//! The thread that writes chunks into one sorted run that revises the side tree. Large objects follow after that run.
+//! The thread that writes chunks into sorted runs that revise the side tree. Large objects follow after those.
 
 use super::large::LargeObjects;
 use super::packed::is_later;
@@ -10,7 +10,7 @@ use crate::background::lower_priority;
 use crate::counts::{Counts, TreeContents};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
-use crate::tree::{IndexEdits, OldRoots, Revision, Tree};
+use crate::tree::{IndexEdits, OldRoots, Revision, Sink, Tree};
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
@@ -104,24 +104,35 @@ fn run(database: &Database, tree: &Arc<Tree>, waiting: &Receiver<Job>) -> Result
     // Each attempt adds a run.
     room::compact(database, tree)?;
     let mut roots = OldRoots::new(tree);
-    tree.ingest(|_, sink| {
-        let mut revision = Revision::new(tree, sink, &mut roots);
-        while writing.next.is_some() {
-            match waiting.recv() {
-                Ok(Job::Chunk { chunk, packed, map }) => {
-                    room::check_growth(database, tree, packed.len())?;
-                    writing.chunk(&mut revision, &chunk, &packed, &map)?;
+    // Reading a damaged page would mark the new tree as well.
+    let large_bytes = database
+        .damage()
+        .is_none()
+        .then_some(database.options.large_bytes);
+    let mut revision = Revision::new(tree, &mut roots, large_bytes);
+    let mut is_interrupted = false;
+    while writing.next.is_some() && !is_interrupted {
+        tree.ingest(|_, sink| {
+            sink.compress();
+            while writing.next.is_some() && !is_interrupted && !revision.is_run_full() {
+                match waiting.recv() {
+                    Ok(Job::Chunk { chunk, packed, map }) => {
+                        room::check_growth(database, tree, packed.len())?;
+                        writing.chunk(&mut revision, sink, &chunk, &packed, &map)?;
+                    }
+                    Ok(Job::Settle(stored)) => drop(stored.send(())),
+                    // The run so far is kept for the next attempt.
+                    Ok(Job::End) | Err(_) => is_interrupted = true,
                 }
-                Ok(Job::Settle(stored)) => drop(stored.send(())),
-                // The run so far is kept for the next attempt.
-                Ok(Job::End) | Err(_) => return Ok(()),
             }
-        }
-        // The side reads the state of the index from the tree.
-        writing.index.write(sink)?;
-        Ok::<_, StoreError>(())
-    })?;
-    if writing.next.is_some() {
+            if writing.next.is_none() {
+                // The side reads the state of the index from the tree.
+                writing.index.write(sink)?;
+            }
+            Ok::<_, StoreError>(revision.end_run(sink)?)
+        })?;
+    }
+    if is_interrupted {
         return Err(early());
     }
     roots.settle_dangling(tree)?;
@@ -144,7 +155,8 @@ fn run(database: &Database, tree: &Arc<Tree>, waiting: &Receiver<Job>) -> Result
 impl Writing<'_> {
     fn chunk(
         &mut self,
-        revision: &mut Revision<'_, '_>,
+        revision: &mut Revision<'_>,
+        sink: &mut Sink<'_>,
         chunk: &Chunk,
         packed: &[u8],
         map: &OriginMap,
@@ -162,15 +174,20 @@ impl Writing<'_> {
             let object = scanned.decode(map, &origins)?;
             let is_verbatim = is_same_table && !is_unordered(scanned.state);
             let state = is_verbatim.then_some(scanned.state);
-            self.put(revision, scanned.hash, &object, state)?;
+            self.put(revision, sink, scanned.hash, &object, state)?;
         }
-        Ok(revision.end_range()?)
+        revision.end_range(sink)?;
+        if revision.has_lost_pages() {
+            return Err(ResyncError::LostPages.into());
+        }
+        Ok(())
     }
 
     /// Writes an object to the run. Encodes it unless `state` is given.
     fn put(
         &mut self,
-        revision: &mut Revision<'_, '_>,
+        revision: &mut Revision<'_>,
+        sink: &mut Sink<'_>,
         hash: u64,
         object: &Object,
         state: Option<&[u8]>,
@@ -183,7 +200,7 @@ impl Writing<'_> {
             object.encode(&mut self.state);
         }
         let state = state.unwrap_or(&self.state);
-        revision.put(hash, object.key(), state)?;
+        revision.put(sink, hash, object.key(), state)?;
         self.index.add_if_room(hash, object, state.len());
         self.counts += Counts::of(object);
         self.counted |= object.has_contributions();

@@ -3,6 +3,7 @@
 mod differences;
 pub(crate) mod index;
 mod large;
+mod medium;
 mod overruled;
 mod refill;
 mod repeated;

@@ -4,7 +4,7 @@ use super::{Stripe, begin_flush, next_look_at};
 use crate::counts::Counts;
 use crate::due::Due;
 use crate::flags;
-use crate::hash::{hash_key, slice_of, table_hash};
+use crate::hash::{SliceId, hash_key, slice_of, stripe_of, table_hash};
 use crate::tree::ReadScope;
 use std::sync::Arc;
 use tandem_merge::{NewPage, Object, Origins, Pages};
@@ -12,8 +12,20 @@ use tandem_merge::{NewPage, Object, Origins, Pages};
 impl Stripe {
     /// Iterates over the hashes of a slice's objects that may have leaves on disk.
     pub(crate) fn paged_in(&self, slice: usize) -> impl Iterator<Item = u64> {
-        let hashes = self.paged.keys().copied();
-        hashes.filter(move |hash| slice_of(*hash) == slice)
+        let stripe = self.paged.keys().next().map_or(0, |hash| stripe_of(*hash));
+        let id = SliceId { stripe, slice };
+        self.paged
+            .range(id.first()..=id.last())
+            .map(|(hash, _)| *hash)
+    }
+
+    /// Forgets that a key has pages once it has left memory. Returns whether it is still there.
+    pub(crate) fn keep_paged(&mut self, hash: u64) -> bool {
+        let is_resident = self.key_of(hash).is_some();
+        if !is_resident {
+            self.paged.remove(&hash);
+        }
+        is_resident
     }
 
     /// Advances the unloading cursor of an object by about `count` elements, and unloads the stored leaves that were not
@@ -22,11 +34,7 @@ impl Stripe {
         let from = *self.paged.get(&hash)?;
         let is_it = |object: &Object| hash_key(object.key()) == hash;
         let slice = self.slices.get_mut(slice_of(hash));
-        let found = slice.and_then(|slice| slice.table.find_mut(table_hash(hash), is_it));
-        let Some(object) = found else {
-            self.paged.remove(&hash);
-            return None;
-        };
+        let object = slice?.table.find_mut(table_hash(hash), is_it)?;
         let (range, end) = (from..from + count, object.element_bound());
         let gained = object.cool(&range);
         let next = if range.end < end { range.end } else { 0 };

@@ -62,7 +62,7 @@ impl Step<'_> {
             self.read_bytes += state.len();
             // The sweeper could do nothing with a key that does not decode.
             if let Ok(object) = self.tree.load(scope, key, &state) {
-                if object.has_field_expiry() && object.is_large(usize::MAX) {
+                if object.has_field_expiry() && object.has_pages() {
                     self.read_bytes += BLOCK_BYTES;
                 }
                 self.edits.add(hash, key, read_due(&object)?, state.len());

@@ -11,6 +11,7 @@
 //!
 //! The pieces of work that are due take turns, so that new runs are merged during a long merge of old ones.
 
+mod churn;
 mod garbage;
 mod job;
 mod pace;
@@ -20,6 +21,7 @@ mod tests;
 mod tiers;
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -32,10 +34,11 @@ use super::health::Health;
 use super::list::Cursor;
 use super::version::{Run, Version};
 use crate::disk::Space;
+use churn::Churn;
 use garbage::Samples;
 use job::{Failure, Job, Task};
 use pace::{Backlog, Pace};
-use plan::{Obstacle, Situation};
+use plan::{Obstacle, Situation, spared_bytes_max};
 
 /// Pause after a failed step.
 const RETRY_PAUSE: Duration = Duration::from_secs(if cfg!(test) { 0 } else { 5 });
@@ -71,6 +74,8 @@ pub(super) struct Scheduler {
     /// Held during a step.
     progress: Mutex<Progress, order::Compaction>,
     published: Mutex<Published, order::Innermost>,
+    /// Number of pages that were written since the tree was opened.
+    new_pages: AtomicU64,
 }
 
 /// The state between two steps. A restart loses nothing of value with it.
@@ -80,6 +85,7 @@ struct Progress {
     /// Tables that could not be read. The others are compacted without them.
     damaged: BTreeSet<TableId>,
     pace: Pace,
+    churn: Churn,
     turn: usize,
     rest: Option<Rest>,
 }
@@ -132,7 +138,15 @@ impl Scheduler {
             progress.damaged.clear();
         }
         progress.samples.update(&version);
-        let due = self.plan(&progress, files, &version, space());
+        let space = space();
+        let new_pages = self.new_pages.load(Ordering::Relaxed);
+        let spared_bytes = if progress.churn.goes_on(new_pages, Instant::now()) {
+            spared_bytes_max(files, &version, space)
+        } else {
+            0
+        };
+        progress.samples.spare(spared_bytes);
+        let due = self.plan(&progress, files, &version, space);
         let jobs: Vec<&Job> = due.iter().flatten().collect();
         if jobs.is_empty() {
             progress.rest = Some(Rest::Idle(Arc::downgrade(&version), Instant::now()));
@@ -181,7 +195,7 @@ impl Scheduler {
             slack_bytes: newest_bytes.max(SLACK_BYTES_MIN).min(space.free_bytes / 8),
         };
         let mut published = self.published.lock();
-        published.report.garbage_bytes = situation.amounts.garbage();
+        published.report.garbage_bytes = situation.amounts.garbage() + situation.amounts.spared;
         published.report.pending_bytes = pending_bytes;
         published.write_rate_max = progress.pace.write_rate_max(backlog);
         drop(published);
@@ -230,6 +244,10 @@ impl Scheduler {
             (Some(_), None) => tracing::info!(%directory, "compaction has resumed"),
             _ => {}
         }
+    }
+
+    pub(super) fn note_page(&self) {
+        self.new_pages.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Waits for the step in progress, and prevents others while the result lives.

@@ -13,13 +13,14 @@ pub(super) use filter::Probe;
 
 use super::caches::Caches;
 use super::fetched::ROW_BYTES_MAX;
-use super::row_key::PAGE_HASH;
+use super::row_key::{PAGE_HASH, page_number};
 use super::sorted_keys::Needle;
 use crate::background::free;
 use lsm_tree::table::block::decoder::ParsedItem as _;
 use lsm_tree::table::{Block, BlockHandle, DataBlock, IndexBlock, KeyedBlockHandle};
 use lsm_tree::{CompressionType, GlobalTableId, InternalValue, Result, SeqNo, Slice, Table};
 use parts::{Filter, Parts, hash_in};
+use std::cell::Cell;
 use std::fs::File;
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -93,6 +94,14 @@ fn first_from(index: &IndexBlock, key: &[u8]) -> Option<KeyedBlockHandle> {
     entries.seek(key, SeqNo::MAX);
     let entry = entries.next()?;
     Some(entry.materialize(index.as_slice()))
+}
+
+/// Whether the last page for which this thread has read a block is close to this one.
+fn is_near_last_page(page: u64) -> bool {
+    /// About two blocks.
+    const DISTANCE_MAX: u64 = 16;
+    thread_local!(static LAST: Cell<u64> = const { Cell::new(0) });
+    LAST.replace(page).abs_diff(page) <= DISTANCE_MAX
 }
 
 impl Guide {
@@ -223,8 +232,11 @@ impl Guide {
         let row = DataBlock::new(rows.clone()).point_read(key, SeqNo::MAX);
         // A long row that was read ahead reaches its command through the cache.
         let is_long = |row: &InternalValue| key.len() + row.value.len() > ROW_BYTES_MAX;
-        // Stubs and pages are often used together with their neighbours.
-        let is_clustered = hash_in(key) == PAGE_HASH;
+        // Stubs are used together with their neighbours, like the pages of a scan. Scattered pages would only displace the indexes.
+        let is_clustered = match page_number(key) {
+            0 => hash_in(key) == PAGE_HASH,
+            page => is_near_last_page(page),
+        };
         if is_clustered || row.as_ref().is_some_and(is_long) {
             self.table
                 .cache

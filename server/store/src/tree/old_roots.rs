@@ -41,6 +41,11 @@ impl OldRoots {
         }
     }
 
+    /// Whether the tree still has the pages that its roots list.
+    pub(super) fn has_pages(&self) -> bool {
+        self.has_pages
+    }
+
     /// Postpones the replacement of a row if it has pages. Returns false if the caller has to replace it.
     pub(super) fn postpone(&mut self, row: &Stored, successor: Option<&[u8]>) -> bool {
         if !self.has_pages || !is_paged(row.state()) {
@@ -120,7 +125,7 @@ impl OldRoots {
     }
 }
 
-fn pages_of(
+pub(super) fn pages_of(
     scope: &ReadScope,
     tree: &Tree,
     hash: u64,

@@ -1,9 +1,10 @@
 //! Pages: the nodes of large collections, stored by number after the rows of all keys.
 
 use super::health::Health;
-use super::row_key::{PAGE_HASH, RowKey};
+use super::row_key::RowKey;
 use super::rows::{Purpose, Result, Rows};
 use super::scope::{is_unlocked, report};
+use super::supply::take_or_read;
 use lsm_tree::Slice;
 use lsm_tree::table::filter::standard_bloom::Builder;
 use rustix::io::Errno;
@@ -45,9 +46,11 @@ fn loader_with(
 ) -> Arc<Pages> {
     let health = Arc::clone(health);
     Pages::new(move |page, is_valid| {
-        let stored = get(&RowKey::of_page(page));
-        let bytes = stored.and_then(|stored| check(stored, page, is_valid));
-        report(bytes.map_err(|source| health.error("read a collection from", source)))
+        take_or_read(&health, page, || {
+            let stored = get(&RowKey::of_page(page));
+            let bytes = stored.and_then(|stored| check(stored, page, is_valid));
+            report(bytes.map_err(|source| health.error("read a collection from", source)))
+        })
     })
 }
 
@@ -66,14 +69,4 @@ fn check(stored: Option<Slice>, page: PageId, is_valid: PageCheck<'_>) -> Result
 /// Returns the row key at which the pages begin.
 pub(super) fn first_row() -> Slice {
     RowKey::of_page(PageId::MIN).0.into()
-}
-
-/// Returns the page number in a row key, or 0 for other rows.
-pub(super) fn number_of(key: &[u8]) -> u64 {
-    match key.split_first_chunk::<8>() {
-        Some((hash, rest)) if *hash == PAGE_HASH.to_be_bytes() => {
-            rest.try_into().map_or(0, u64::from_be_bytes)
-        }
-        _ => 0,
-    }
 }

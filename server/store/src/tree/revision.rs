@@ -7,7 +7,8 @@
 //! ```
 //!
 //! The result does not depend on what the tree had, so that can be outdated, incomplete or damaged. The roots of
-//! large collections are left to [`OldRoots`].
+//! large collections are left to [`OldRoots`]. A smaller collection keeps its pages if it is equal. Otherwise they are
+//! removed in the run that replaces its root, so a revision can take several runs.
 
 use std::collections::BTreeSet;
 use std::iter::Peekable;
@@ -15,22 +16,30 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use lsm_tree::{Slice, TableId};
+use tandem_merge::{PageId, is_paged};
 
 use super::files::Files;
 use super::guide::Guide;
-use super::old_roots::OldRoots;
+use super::old_roots::{OldRoots, pages_of};
+use super::scope::ReadScope;
 use super::scrub::verify;
 use super::share::page_tables;
 use super::sink::Sink;
+use super::states::States;
 use super::version::Version;
 use super::{Stored, Tree, TreeError};
 
 type OldRows = Peekable<Box<dyn Iterator<Item = Result<Stored, TreeError>> + Send>>;
 
+/// Number of replaced pages after which a run ends. Their numbers are sorted in memory.
+const RUN_PAGES_MAX: usize = if cfg!(test) { 100 } else { 4 << 20 };
+/// A crash loses all of a run with replaced pages, so it also ends at this fraction of the tree, or the least size.
+const RUNS_PER_TREE: u64 = 16;
+const RUN_BYTES_MIN: u64 = 256 << 20;
+
 /// Takes all keys in order, range by range. Nothing else may change or compact the tree meanwhile.
-pub(crate) struct Revision<'r, 't> {
+pub(crate) struct Revision<'r> {
     tree: &'r Tree,
-    sink: &'r mut Sink<'t>,
     /// The rows of the current range that were not passed yet.
     old: Option<OldRows>,
     /// The tables from before the revision that no range has reached.
@@ -38,19 +47,29 @@ pub(crate) struct Revision<'r, 't> {
     /// No range has pages, so each verifies a share of their tables.
     page_tables: Vec<Arc<Guide>>,
     roots: &'r mut OldRoots,
+    /// `None` if no old collection is to be read.
+    states: Option<States<'r>>,
+    /// Whether a collection has kept its pages.
+    keeps_pages: bool,
+    /// The pages whose roots the current run replaces, and the size of its rows since the first of them.
+    replaced: Vec<PageId>,
+    run_bytes: usize,
 }
 
-impl<'r, 't> Revision<'r, 't> {
-    pub(crate) fn new(tree: &'r Tree, sink: &'r mut Sink<'t>, roots: &'r mut OldRoots) -> Self {
+impl<'r> Revision<'r> {
+    /// Compares collections below `large_bytes` with their successors, if that is given.
+    pub(crate) fn new(tree: &'r Tree, roots: &'r mut OldRoots, large_bytes: Option<usize>) -> Self {
         let version = tree.files().map(Files::version).unwrap_or_default();
-        sink.compress();
         Self {
             tree,
-            sink,
             old: None,
             unverified: version.tables().map(|it| it.table.id()).collect(),
             page_tables: page_tables(&version),
             roots,
+            states: large_bytes.map(|large_bytes| States { tree, large_bytes }),
+            keeps_pages: false,
+            replaced: Vec::new(),
+            run_bytes: 0,
         }
     }
 
@@ -85,39 +104,109 @@ impl<'r, 't> Revision<'r, 't> {
     }
 
     /// Takes the next key of the range.
-    pub(crate) fn put(&mut self, hash: u64, key: &[u8], state: &[u8]) -> Result<(), TreeError> {
-        let old = self.old.as_mut().expect("a range has begun");
+    pub(crate) fn put(
+        &mut self,
+        sink: &mut Sink<'_>,
+        hash: u64,
+        key: &[u8],
+        state: &[u8],
+    ) -> Result<(), TreeError> {
         let is_reached = |row: &Result<Stored, TreeError>| match row {
             Ok(row) => (row.hash, row.key()) <= (hash, key),
             Err(_) => true,
         };
-        while let Some(row) = old.next_if(is_reached).transpose()? {
-            if row.key() != key {
-                remove(self.sink, self.roots, &row)?;
-            } else if row.state() == state || self.roots.postpone(&row, Some(state)) {
-                self.sink.count += 1;
-                return Ok(());
+        while let Some(row) = self
+            .old
+            .as_mut()
+            .expect("a range has begun")
+            .next_if(is_reached)
+        {
+            let row = row?;
+            if row.key() == key {
+                return self.replace(sink, &row, Some(state));
             }
+            self.replace(sink, &row, None)?;
         }
-        self.sink.put(hash, key, Some(state))
+        self.write(sink, hash, key, Some(state))
     }
 
-    /// Removes the other keys of the range. The tables that are full by now survive a crash.
-    pub(crate) fn end_range(&mut self) -> Result<(), TreeError> {
+    /// Gives an old row its successor, or removes it for `None`.
+    fn replace(
+        &mut self,
+        sink: &mut Sink<'_>,
+        row: &Stored,
+        successor: Option<&[u8]>,
+    ) -> Result<(), TreeError> {
+        let states = self
+            .states
+            .filter(|_| is_paged(row.state()) && self.roots.has_pages());
+        let stays = match states.and_then(|states| states.of_row(row)) {
+            Some(whole) if Some(&*whole) == successor => {
+                self.keeps_pages = true;
+                true
+            }
+            Some(_) => {
+                let pages =
+                    ReadScope::try_run(|scope| pages_of(scope, self.tree, row.hash, row.key()));
+                self.replaced.extend(pages?);
+                false
+            }
+            None => Some(row.state()) == successor || self.roots.postpone(row, successor),
+        };
+        if stays {
+            sink.count += 1;
+            return Ok(());
+        }
+        self.write(sink, row.hash, row.key(), successor)
+    }
+
+    fn write(
+        &mut self,
+        sink: &mut Sink<'_>,
+        hash: u64,
+        key: &[u8],
+        state: Option<&[u8]>,
+    ) -> Result<(), TreeError> {
+        if !self.replaced.is_empty() {
+            self.run_bytes += key.len() + state.map_or(0, <[u8]>::len);
+        }
+        sink.put(hash, key, state)
+    }
+
+    /// Removes the other keys of the range. The tables that are full by now survive a crash, unless they replace pages.
+    pub(crate) fn end_range(&mut self, sink: &mut Sink<'_>) -> Result<(), TreeError> {
         for row in self.old.take().expect("a range has begun") {
-            remove(self.sink, self.roots, &row?)?;
+            self.replace(sink, &row?, None)?;
         }
         self.roots.bound_memory(self.tree)?;
-        self.sink.commit_full_tables()
+        if !self.roots.has_pages() {
+            self.replaced.clear();
+        }
+        if self.replaced.is_empty() {
+            sink.commit_full_tables()?;
+        }
+        Ok(())
     }
-}
 
-fn remove(sink: &mut Sink<'_>, roots: &mut OldRoots, row: &Stored) -> Result<(), TreeError> {
-    if roots.postpone(row, None) {
-        sink.count += 1;
-        return Ok(());
+    /// Whether the tree has given up pages that a collection was to keep. Only another revision can mend that.
+    pub(crate) fn has_lost_pages(&self) -> bool {
+        self.keeps_pages && !self.roots.has_pages()
     }
-    sink.put(row.hash, row.key(), None::<Slice>)
+
+    /// Whether the run should end before the next range.
+    pub(crate) fn is_run_full(&self) -> bool {
+        let bytes_max = RUN_BYTES_MIN.max(self.tree.disk_bytes() / RUNS_PER_TREE);
+        self.replaced.len() >= RUN_PAGES_MAX || self.run_bytes as u64 >= bytes_max
+    }
+
+    /// Writes the last rows of a run.
+    pub(crate) fn end_run(&mut self, sink: &mut Sink<'_>) -> Result<(), TreeError> {
+        self.run_bytes = 0;
+        self.replaced.sort_unstable();
+        self.replaced
+            .drain(..)
+            .try_for_each(|page| sink.put_page(page, None))
+    }
 }
 
 /// Spreads tables evenly over all hashes, and returns those in `first..=last`.

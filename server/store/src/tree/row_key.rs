@@ -13,7 +13,7 @@ pub(super) const PAGE_HASH: u64 = u64::MAX;
 pub(super) const STUB_PREFIX: [u8; 9] = [0, 0, 0, 0, 0, 0, 0, 0, 1];
 
 /// The key of a row that holds an object, a stub or a page.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RowKey(pub(super) Vec<u8>);
 
 impl RowKey {
@@ -52,4 +52,14 @@ pub(super) fn stub_range() -> Range<Slice> {
 pub(super) fn is_stub(key: &[u8]) -> bool {
     let rest = key.strip_prefix(&PAGE_HASH.to_be_bytes());
     rest.is_some_and(|rest| rest.starts_with(&STUB_PREFIX))
+}
+
+/// Returns the page number in a row key, or 0 for other rows.
+pub(super) fn page_number(key: &[u8]) -> u64 {
+    match key.split_first_chunk::<8>() {
+        Some((hash, rest)) if *hash == PAGE_HASH.to_be_bytes() => {
+            rest.try_into().map_or(0, u64::from_be_bytes)
+        }
+        _ => 0,
+    }
 }

@@ -58,7 +58,7 @@ impl<'t> Sink<'t> {
     }
 
     /// Compresses the run, which no writer is waiting for.
-    pub(super) fn compress(&mut self) {
+    pub(crate) fn compress(&mut self) {
         if let Target::Files(files, writer) = &mut self.target {
             let is_first = files.version().runs.is_empty();
             writer.kind = if is_first { Kind::Oldest } else { Kind::Merged };

@@ -6,25 +6,41 @@ use anyhow::{Result, ensure};
 use fastrand::Rng;
 use redis::{Commands as _, Connection, Pipeline};
 
-pub(super) const KEYS: [&str; 3] = ["hash", "queue", "ranking"];
-/// Size of the elements of all three.
-pub(super) const BYTES: usize = KEYS.len() * ELEMENTS * ELEMENT_BYTES;
-const ELEMENTS: usize = 2_000;
 const ELEMENT_BYTES: usize = 48;
 
-#[derive(Default)]
 pub(super) struct Collections {
+    /// The hash, the queue and the sorted set.
+    pub(super) keys: [String; 3],
+    /// Number of elements in each.
+    len: usize,
     hash: BTreeMap<Vec<u8>, u32>,
     queue: VecDeque<Vec<u8>>,
     ranking: BTreeMap<Vec<u8>, u32>,
 }
 
 impl Collections {
+    pub(super) fn new(number: usize, len: usize) -> Self {
+        Self {
+            keys: ["hash", "queue", "ranking"].map(|kind| format!("{kind}:{number}")),
+            len,
+            hash: BTreeMap::new(),
+            queue: VecDeque::new(),
+            ranking: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the size of the elements of all three. A sorted set stores its members twice.
+    pub(super) fn bytes(&self) -> u64 {
+        (4 * self.len * ELEMENT_BYTES) as u64
+    }
+
     /// Replaces all three with new ones.
     pub(super) fn replace(&mut self, random: &mut Rng, commands: &mut Pipeline) {
-        *self = Self::default();
-        commands.del(&KEYS);
-        for _ in 0..ELEMENTS {
+        self.hash.clear();
+        self.queue.clear();
+        self.ranking.clear();
+        commands.del(&self.keys);
+        for _ in 0..self.len {
             self.add_field(random, commands);
             self.push(random, commands);
             self.add_member(random, commands);
@@ -33,50 +49,56 @@ impl Collections {
 
     /// Replaces an element of one of them.
     pub(super) fn change(&mut self, random: &mut Rng, commands: &mut Pipeline) {
-        match random.u8(..3) {
+        match random.u8(..4) {
+            3 => {
+                let field = take_any(&mut self.hash.clone(), random);
+                let value = self.hash.get_mut(&field).expect("it was just found");
+                *value += 1;
+                commands.hincr(&self.keys[0], field, 1);
+            }
             0 => {
-                commands.hdel("hash", take_any(&mut self.hash, random));
+                commands.hdel(&self.keys[0], take_any(&mut self.hash, random));
                 self.add_field(random, commands);
             }
             1 => {
                 self.queue.pop_front();
-                commands.lpop("queue", None);
+                commands.lpop(&self.keys[1], None);
                 self.push(random, commands);
             }
             _ => {
-                commands.zrem("ranking", take_any(&mut self.ranking, random));
+                commands.zrem(&self.keys[2], take_any(&mut self.ranking, random));
                 self.add_member(random, commands);
             }
         }
     }
 
     pub(super) fn check(&self, connection: &mut Connection) -> Result<()> {
-        let hash: BTreeMap<Vec<u8>, u32> = connection.hgetall("hash")?;
+        let hash: BTreeMap<Vec<u8>, u32> = connection.hgetall(&self.keys[0])?;
         ensure!(hash == self.hash, "the hash differs");
-        let queue: Vec<Vec<u8>> = connection.lrange("queue", 0, -1)?;
+        let queue: Vec<Vec<u8>> = connection.lrange(&self.keys[1], 0, -1)?;
         ensure!(self.queue == queue, "the queue differs");
-        let ranking: BTreeMap<Vec<u8>, u32> = connection.zrange_withscores("ranking", 0, -1)?;
+        let ranking: BTreeMap<Vec<u8>, u32> = connection.zrange_withscores(&self.keys[2], 0, -1)?;
         ensure!(ranking == self.ranking, "the sorted set differs");
         Ok(())
     }
 
     fn add_field(&mut self, random: &mut Rng, commands: &mut Pipeline) {
         let field = element(random);
-        let value = random.u32(..);
-        commands.hset("hash", &field, value);
+        let value = random.u32(..1 << 31);
+        commands.hset(&self.keys[0], &field, value);
         self.hash.insert(field, value);
     }
 
     fn push(&mut self, random: &mut Rng, commands: &mut Pipeline) {
         let value = element(random);
-        commands.rpush("queue", &value);
+        commands.rpush(&self.keys[1], &value);
         self.queue.push_back(value);
     }
 
     fn add_member(&mut self, random: &mut Rng, commands: &mut Pipeline) {
         let member = element(random);
         let score = random.u32(..);
-        commands.zadd("ranking", &member, score);
+        commands.zadd(&self.keys[2], &member, score);
         self.ranking.insert(member, score);
     }
 }

@@ -8,11 +8,15 @@ use fastrand::Rng;
 use redis::{Connection, Pipeline};
 use tandem_e2e::client::wait_for;
 
-use super::collections::{self, Collections};
+use super::collections::Collections;
 use crate::stage::TIMEOUT;
 
 /// Number of strings in one pipeline.
 const BATCH: usize = 100;
+/// Numbers of elements of the collections: large ones, and many that are just large enough for pages.
+const LARGE_LEN: usize = 2_000;
+const MEDIUM_LEN: usize = 200;
+const MEDIUM_COUNT: usize = 40;
 /// A TTL that outlasts the test.
 const LONG_TTL_SECONDS: u64 = 86_400;
 
@@ -34,7 +38,7 @@ pub(super) struct Model {
     strings: Vec<Entry>,
     /// Indexes of the strings that were written since the last check.
     changed: Vec<usize>,
-    collections: Collections,
+    collections: Vec<Collections>,
 }
 
 impl Model {
@@ -44,10 +48,15 @@ impl Model {
             random,
             strings: Vec::new(),
             changed: Vec::new(),
-            collections: Collections::default(),
+            collections: Vec::new(),
         };
         let mut commands = redis::pipe();
-        model.collections.replace(&mut model.random, &mut commands);
+        for number in 0..=MEDIUM_COUNT {
+            let len = if number == 0 { LARGE_LEN } else { MEDIUM_LEN };
+            let mut collections = Collections::new(number, len);
+            collections.replace(&mut model.random, &mut commands);
+            model.collections.push(collections);
+        }
         let mut loaded = model.live_bytes();
         while loaded < live_bytes {
             for _ in 0..BATCH {
@@ -62,7 +71,12 @@ impl Model {
 
     /// Returns the size of all keys and values.
     pub(super) fn live_bytes(&self) -> u64 {
-        self.strings.iter().map(Entry::bytes).sum::<u64>() + collections::BYTES as u64
+        let collections = self.collections.iter().map(Collections::bytes);
+        self.strings
+            .iter()
+            .map(Entry::bytes)
+            .chain(collections)
+            .sum()
     }
 
     /// Returns the next commands, which the server must run.
@@ -81,10 +95,14 @@ impl Model {
             }
             self.overwrite(index, &mut commands);
         }
-        match self.random.u32(..1_000) {
-            0 => self.collections.replace(&mut self.random, &mut commands),
-            1..300 => self.collections.change(&mut self.random, &mut commands),
-            _ => {}
+        let medium = self.random.usize(1..=MEDIUM_COUNT);
+        for (number, one_in) in [(0, 1_000), (medium, 50)] {
+            let collections = &mut self.collections[number];
+            if self.random.u32(..one_in) == 0 {
+                collections.replace(&mut self.random, &mut commands);
+            } else if self.random.bool() {
+                collections.change(&mut self.random, &mut commands);
+            }
         }
         commands
     }
@@ -122,7 +140,9 @@ impl Model {
                 ensure!((ttl >= 0) == entry.has_ttl, "`{key}` has the TTL {ttl}");
             }
         }
-        self.collections.check(connection)
+        self.collections
+            .iter()
+            .try_for_each(|it| it.check(connection))
     }
 
     /// Compares all data, and checks that no removed key is left.
@@ -130,7 +150,8 @@ impl Model {
         self.changed = (0..self.strings.len()).collect();
         self.check_changed(connection)?;
         let strings = self.strings.iter().map(|entry| entry.key.as_str());
-        let live: HashSet<&str> = strings.chain(collections::KEYS).collect();
+        let collections = self.collections.iter().flat_map(|it| &it.keys);
+        let live: HashSet<&str> = strings.chain(collections.map(String::as_str)).collect();
         wait_for("the expiry of the last keys", TIMEOUT, || {
             let count: usize = redis::cmd("DBSIZE").query(connection)?;
             ensure!(

@@ -45,10 +45,9 @@ impl Delivery<'_> {
     pub(super) fn run(&self, packed: &[u8], done: &mut Delivered) -> Result<(), ReceiveError> {
         let incoming = self.incoming;
         let database = &*incoming.database;
-        if let Some(mut ahead) = database.cells.read_ahead() {
+        database.cells.await_rows(|ahead| {
             valid_records(packed).for_each(|record| ahead.add_record(record));
-            ahead.wait();
-        }
+        });
         let mut batch = None;
         if packed.len() >= LARGE_BATCH_BYTES
             && let Some(crew) = self.host.crew()

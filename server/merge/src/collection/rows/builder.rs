@@ -1,7 +1,7 @@
 //! Builds a tree from sorted elements in linear time.
 
 use super::{CHILDREN_MAX, Child, Rows};
-use crate::collection::leaf::{Leaf, LeafBuilder, LeafRow};
+use crate::collection::leaf::{Leaf, LeafBuilder, LeafRow, Limit};
 use crate::collection::order::Order;
 use crate::kind::{Kind, Sorting};
 use std::sync::Arc;
@@ -42,7 +42,9 @@ impl RowsBuilder {
 
     /// Appends an element, which must sort after all others.
     pub(crate) fn push(&mut self, key: u64, row: &LeafRow<'_>) {
-        if self.leaf.is_full() {
+        // The first leaf may turn out to be the whole collection.
+        let order = self.order.filter(|_| !self.leaves.is_empty());
+        if self.leaf.is_full(order.map_or(Limit::Wide, Limit::of)) {
             self.close();
             self.low = key;
             self.low_name = (self.last == Some(key)).then(|| {

@@ -1,7 +1,7 @@
 //! Changes to a tree: shared nodes on the path are copied, full nodes are split, and sparse nodes are merged.
 
 use super::{CHILDREN_MAX, Child, Node, Rows, inner_bytes, pick};
-use crate::collection::leaf::{BYTES_MAX, Leaf, LeafBuilder, LeafRow, ROWS_MAX};
+use crate::collection::leaf::{Leaf, LeafBuilder, LeafRow, Limit, ROWS_MAX};
 use crate::collection::order::{Order, Target};
 use crate::collection::pages::Pages;
 use std::cmp::Ordering;
@@ -18,7 +18,7 @@ impl Rows {
             return;
         }
         let mut root = self.take_root();
-        if let Some(right) = root.change(target, new, self.pages.as_ref()) {
+        if let Some(right) = root.change(target, new, Limit::Wide, self.pages.as_ref()) {
             root = Child::inner(vec![root, right]);
         }
         self.set_root(root);
@@ -99,11 +99,13 @@ impl Child {
         }
     }
 
-    /// Changes an element in the subtree. Returns the new right sibling if this node was split.
+    /// Changes an element in the subtree. Returns the new right sibling if this node was split. `limit` applies if
+    /// this node is a leaf.
     fn change(
         &mut self,
         target: &Target<'_>,
         new: Option<&LeafRow<'_>>,
+        limit: Limit,
         pages: PageSource<'_>,
     ) -> Option<Self> {
         self.open();
@@ -118,23 +120,21 @@ impl Child {
                 return None;
             }
             Node::Leaf(leaf) => {
-                let right = change_leaf(leaf, target, new);
+                let right = change_leaf(leaf, target, new, limit);
                 self.len = Leaf::new(leaf).len();
                 self.bytes = super::SHARED_BYTES + leaf.len();
                 return right;
             }
             Node::Page(page) => {
                 // If the page cannot be read, the leaf stays unchanged and the command fails.
-                let old = Arc::clone(page.leaf(pages?)?);
-                let mut leaf = Arc::clone(&old);
-                let right = change_leaf(&mut leaf, target, new);
-                if !Arc::ptr_eq(&leaf, &old) {
-                    page.note_changed();
-                    self.len = Leaf::new(&leaf).len();
-                    self.bytes = super::SHARED_BYTES + leaf.len();
-                    self.node = Node::Leaf(leaf);
+                let leaf = page.leaf(pages?)?;
+                if stays_unchanged(Leaf::new(leaf), target, new.is_some(), limit) {
+                    return change_leaf(&mut Arc::clone(leaf), target, new, limit);
                 }
-                return right;
+                page.note_changed();
+                // Without its page, the leaf can be changed in place.
+                self.node = Node::Leaf(Arc::clone(leaf));
+                return self.change(target, new, limit, pages);
             }
         };
         let mut at = pick(shared, target);
@@ -152,11 +152,12 @@ impl Child {
         }
         let child = &mut children[at];
         let (len, bytes) = (child.len, child.bytes);
-        let right = child.change(target, new, pages);
+        let limit = Limit::of(target.order);
+        let right = child.change(target, new, limit, pages);
         self.len = self.len + child.len - len;
         self.bytes = self.bytes + child.bytes - bytes;
         let joined = if new.is_none() {
-            mergeable_pair(children, at, pages)
+            mergeable_pair(children, at, limit, pages)
         } else {
             None
         };
@@ -223,17 +224,19 @@ impl Child {
         pages: PageSource<'a>,
     ) -> Option<(u64, &'a [u8])> {
         let leaf = Leaf::new(self.node.bytes(pages));
-        let last = leaf.len().checked_sub(1).filter(|_| leaf.is_full())?;
+        let is_full = leaf.is_full(Limit::of(target.order));
+        let last = leaf.len().checked_sub(1).filter(|_| is_full)?;
         let key = leaf.key(last, target.order);
         let order = target.compare(key, || leaf.name(last));
         (order == Ordering::Less).then(|| (key, leaf.name(last)))
     }
 
     /// Whether the node is small enough to be merged with a neighbour.
-    fn is_sparse(&self) -> bool {
+    fn is_sparse(&self, limit: Limit) -> bool {
         match &self.node {
             Node::Leaf(leaf) => {
-                self.len <= ROWS_MAX / 4 && Leaf::new(leaf).used().len() <= BYTES_MAX / 4
+                self.len <= ROWS_MAX / 4
+                    && Leaf::new(leaf).used().len() <= limit.bytes(4 * self.len) / 4
             }
             Node::Inner(children) => self.len == 0 || children.len() <= CHILDREN_MAX / 4,
             Node::Page(_) | Node::Branch(_) => false,
@@ -242,7 +245,7 @@ impl Child {
     }
 
     /// Whether this node and the next fit into one, with room to spare.
-    fn fits_with(&self, next: &Self, pages: PageSource<'_>) -> bool {
+    fn fits_with(&self, next: &Self, limit: Limit, pages: PageSource<'_>) -> bool {
         const PART: (usize, usize) = (3, 4);
         let fits = |sum: usize, max: usize| sum <= max * PART.0 / PART.1;
         if self.len == 0 || next.len == 0 {
@@ -259,7 +262,7 @@ impl Child {
                     [one, other].map(|node| Leaf::new(node.bytes(pages)).used().len());
                 // A leaf without bytes is a page that could not be read.
                 let are_there = one.min(other) > 0;
-                are_there && fits(one + other, BYTES_MAX)
+                are_there && fits(one + other, limit.bytes(self.len + next.len))
             }
         }
     }
@@ -294,13 +297,18 @@ impl Child {
 }
 
 /// Returns the left index of two neighbours to merge, if the child at `at` is sparse and fits with one of them.
-fn mergeable_pair(children: &[Child], at: usize, pages: PageSource<'_>) -> Option<usize> {
-    if !children[at].is_sparse() {
+fn mergeable_pair(
+    children: &[Child],
+    at: usize,
+    limit: Limit,
+    pages: PageSource<'_>,
+) -> Option<usize> {
+    if !children[at].is_sparse(limit) {
         return None;
     }
     let fits = |left: &usize| {
         let next = children.get(left + 1);
-        next.is_some_and(|next| children[*left].fits_with(next, pages))
+        next.is_some_and(|next| children[*left].fits_with(next, limit, pages))
     };
     at.checked_sub(1).into_iter().chain([at]).find(fits)
 }
@@ -312,11 +320,21 @@ fn single_leaf(target: &Target<'_>, row: &LeafRow<'_>, is_keyed: bool) -> Arc<[u
     builder.finish(is_keyed)
 }
 
+/// Whether [`change_leaf`] leaves a leaf as it is: it lacks a removed element, or a new one begins the next leaf.
+fn stays_unchanged(leaf: Leaf<'_>, target: &Target<'_>, is_write: bool, limit: Limit) -> bool {
+    if is_write {
+        leaf.is_full(limit) && leaf.compare(leaf.len() - 1, target) == Ordering::Less
+    } else {
+        leaf.search(target).is_err()
+    }
+}
+
 /// Changes an element of a leaf. Returns the new right sibling if the leaf was split.
 fn change_leaf(
     leaf: &mut Arc<[u8]>,
     target: &Target<'_>,
     new: Option<&LeafRow<'_>>,
+    limit: Limit,
 ) -> Option<Child> {
     let old = Leaf::new(leaf);
     let found = old.search(target);
@@ -330,11 +348,11 @@ fn change_leaf(
     let range = match found {
         Ok(at) => at..at + 1,
         // An insertion at an end of a full leaf starts a new leaf, so that a growing list keeps its leaves full.
-        Err(0) if old.is_full() => {
+        Err(0) if old.is_full(limit) => {
             let right = std::mem::replace(leaf, single_leaf(target, row, is_keyed));
             return Some(right_sibling(leaf, right, target.order));
         }
-        Err(at) if old.is_full() && at == old.len() => {
+        Err(at) if old.is_full(limit) && at == old.len() => {
             return Some(right_sibling(
                 leaf,
                 single_leaf(target, row, is_keyed),
@@ -345,7 +363,8 @@ fn change_leaf(
     };
     let size = Leaf::splice(leaf, range.clone(), target, new);
     let changed = Leaf::new(leaf);
-    if changed.len() <= ROWS_MAX && (size <= BYTES_MAX || changed.len() == 1) {
+    let len = changed.len();
+    if len <= ROWS_MAX && (size <= limit.bytes(len) || len == 1) {
         return None;
     }
     let (left, right) = changed.split(range.start, target.order);

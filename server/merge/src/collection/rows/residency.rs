@@ -37,6 +37,11 @@ impl Rows {
         bytes + sizes.iter().sum::<usize>() + median * (unknown.len() - sizes.len())
     }
 
+    /// Returns the size of the leaves on disk, if it is known without a read. Visits all nodes that are not on disk.
+    pub(crate) fn stored_bytes(&self) -> Option<usize> {
+        self.root.stored_bytes()
+    }
+
     /// Unloads leaves with elements of this range that are on disk, unless they were used since the last call.
     /// Unloads branches that have no child in memory. Returns the bytes that this frees.
     pub(crate) fn cool(&mut self, range: Range<usize>) -> usize {
@@ -63,6 +68,15 @@ impl Node {
             }
         }
         bytes
+    }
+
+    fn stored_bytes(&self) -> Option<usize> {
+        match self {
+            Self::Empty | Self::Leaf(_) => Some(0),
+            Self::Page(page) => page.known_bytes(),
+            Self::Branch(branch) => branch.leaf_bytes,
+            Self::Inner(children) => children.iter().map(|it| it.node.stored_bytes()).sum(),
+        }
     }
 
     fn is_held(&self) -> bool {

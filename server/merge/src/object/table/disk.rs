@@ -47,6 +47,12 @@ impl Table {
         self.trees().map(Rows::loaded_bytes).sum()
     }
 
+    /// Returns the size of its leaves on disk, if it is known without a read.
+    pub(crate) fn stored_bytes(&self) -> Option<usize> {
+        let trees = self.trees().filter(|rows| rows.has_pages());
+        trees.map(Rows::stored_bytes).sum()
+    }
+
     /// Appends the largest subtrees that are entirely on disk.
     pub(crate) fn collect_subtrees(&self, out: &mut Vec<Subtree>) {
         for rows in self.trees() {
@@ -130,7 +136,7 @@ impl Table {
 
     /// Calls `each` with the elements in order, visible or not, until it returns false. Does not cache the pages of
     /// visible elements.
-    pub(super) fn visit(&self, each: &mut dyn FnMut(LeafRow<'_>) -> bool) {
+    pub(crate) fn visit(&self, each: &mut dyn FnMut(LeafRow<'_>) -> bool) {
         let unseen = self.unseen.iter().flat_map(|rows| rows.iter());
         let mut unseen = unseen.peekable();
         let mut goes_on = true;

@@ -1,6 +1,6 @@
 //! Checkpoints that are written in parts.
 
-use super::Written;
+use crate::cells::Extent;
 use crate::resync::tests::world::{
     Site, assert_no_page_is_lost_or_leaked, checkpoint, digest, unload_all,
 };
@@ -17,14 +17,14 @@ fn a_crash_after_any_part_loses_nothing() {
         for turn in 0.. {
             let replay_from = site.database.replay_from();
             let before = site.digest();
-            let written = site.database.attempt_checkpoint(2_000).unwrap();
+            let written = site.database.attempt_checkpoint(Some(2_000)).unwrap();
             unload_all(&site.database);
             assert_eq!(site.digest(), before, "seed {seed}");
             let (_directory, restarted) = site.after_crash();
             assert_eq!(digest(&restarted), before, "seed {seed}");
             let counts = site.database.cells.counts();
             assert_eq!(restarted.cells.counts(), counts, "seed {seed}");
-            if written == Written::Whole {
+            if written == Some(Extent::Whole) {
                 break;
             }
             assert!(site.database.lacks_room(), "seed {seed}");

@@ -21,6 +21,9 @@ use tandem_merge::{
 use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tempfile::TempDir;
 
+/// Each collection with several leaves is large.
+const LARGE_BYTES: usize = 1_000;
+
 type Action = Box<dyn FnOnce() + Send>;
 
 /// A real disk that keeps a copy of the directory from right before and right after each manifest.
@@ -111,14 +114,22 @@ pub(crate) fn open(directory: &Path) -> Arc<Database> {
 }
 
 pub(crate) fn try_open(directory: &Path) -> Result<Arc<Database>, StoreError> {
-    open_on(directory, &(Arc::new(RealDisk) as Arc<dyn Disk>))
+    open_on(
+        directory,
+        &(Arc::new(RealDisk) as Arc<dyn Disk>),
+        LARGE_BYTES,
+    )
 }
 
-fn open_on(directory: &Path, disk: &Arc<dyn Disk>) -> Result<Arc<Database>, StoreError> {
+fn open_on(
+    directory: &Path,
+    disk: &Arc<dyn Disk>,
+    large_bytes: usize,
+) -> Result<Arc<Database>, StoreError> {
     let options = Options {
         segment_bytes: 64 << 10,
         side_bytes: 4 << 10,
-        large_bytes: 1_000,
+        large_bytes,
         ..Options::default()
     };
     let engine = Engine::new(4 << 20, 64);
@@ -144,10 +155,14 @@ pub(crate) const LATE_MS: u64 = BEGIN_MS * 2;
 
 impl Site {
     pub(crate) fn new(server_id: u32, seed: u64) -> Self {
+        Self::with_large_bytes(server_id, seed, LARGE_BYTES)
+    }
+
+    pub(crate) fn with_large_bytes(server_id: u32, seed: u64, large_bytes: usize) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let images = Arc::new(Images::default());
         let disk: Arc<dyn Disk> = Arc::<Images>::clone(&images);
-        let database = open_on(directory.path(), &disk).expect("opens");
+        let database = open_on(directory.path(), &disk, large_bytes).expect("opens");
         let origin = Origin {
             server_id: ServerId(server_id),
             epoch: Epoch::FIRST,
@@ -492,6 +507,11 @@ impl Resync {
 
     /// Transfers one chunk. Returns false at the end of the scan.
     pub(crate) fn scan(&mut self, to: &Site, bytes: usize) -> bool {
+        self.try_scan(to, bytes).expect("the receiver takes it")
+    }
+
+    /// Like [`scan`](Self::scan), but returns the receiver's failure.
+    pub(crate) fn try_scan(&mut self, to: &Site, bytes: usize) -> Result<bool, StoreError> {
         let mut packed = Vec::new();
         let chunk = self.source.next_chunk(bytes, &mut packed).expect("scans");
         self.link.announce(&to.database);
@@ -502,15 +522,15 @@ impl Resync {
             let request = self.receiver.compare(&outline).expect("compares");
             let (chunk, answer) = offer.answer(&request);
             self.sent_bytes += outline.len() + request.len() + answer.len();
-            self.receiver.chunk(chunk, answer).expect("takes a chunk");
-            return true;
+            self.receiver.chunk(chunk, answer)?;
+            return Ok(true);
         }
-        self.receiver.end_scan().expect("the scan is complete");
+        self.receiver.end_scan()?;
         let vv = self.link.from.commit().history.vv.clone();
         self.link.announce(&to.database);
         self.receiver.learn(&self.link.map);
         self.goal = Some(self.link.map.vector(vv.rows()).expect("known origins"));
-        false
+        Ok(false)
     }
 
     pub(crate) fn records(&mut self, to: &Site, most: u64) {

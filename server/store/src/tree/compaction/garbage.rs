@@ -3,12 +3,16 @@
 //! A *sample* is the row at a random byte of the tables, so large and small rows count by the space that they take. It
 //! is garbage if it is a tombstone, or once a newer run has its key. About a thousand samples give the share of garbage
 //! with a standard error below 2 % of the tree, for any size and any kind of row. They are drawn again after a restart.
+//!
+//! Pages are numbered in the order of their writing, so a range of them only ever loses live rows. Their garbage is
+//! *spared* until most of its range is garbage, because collecting it then copies little.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use lsm_tree::{Slice, TableId};
 
 use crate::background::yield_core;
+use crate::tree::pages::first_row;
 use crate::tree::piece::Piece;
 use crate::tree::version::{Run, RunId, Version, is_hidden_by};
 
@@ -18,6 +22,10 @@ const SAMPLES: u64 = 1024;
 const SPACING_MIN: u64 = if cfg!(test) { 2 << 10 } else { 64 << 10 };
 /// The density of garbage is compared among windows of this fraction of the samples.
 const WINDOW_PART: usize = 16;
+/// Garbage among pages is spared while more than this fraction of the nearest samples is live.
+const LIVE_PART_SPARED: usize = 3;
+/// Number of those samples on each side.
+const NEIGHBOURS: usize = 16;
 /// Number of rewrites after which all samples are drawn again.
 const REWRITES_MAX: u32 = 16;
 
@@ -35,11 +43,17 @@ struct Sample {
     run: RunId,
     table: TableId,
     fate: Fate,
+    is_spared: bool,
 }
 
 impl Sample {
+    fn is_live(&self) -> bool {
+        self.fate == Fate::Live
+    }
+
+    /// Whether it is garbage that should be removed.
     fn is_garbage(&self) -> bool {
-        self.fate != Fate::Live
+        !self.is_live() && !self.is_spared
     }
 
     fn is_in(&self, version: &Version) -> bool {
@@ -53,8 +67,10 @@ impl Sample {
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Amounts {
     pub(super) live: u64,
-    /// Tombstones and hidden rows.
+    /// Tombstones and hidden rows, unless they are spared.
     pub(super) obsolete: u64,
+    /// Those that are spared. They count neither as garbage nor in the total.
+    pub(super) spared: u64,
     /// The parts of tables that are in no piece.
     pub(super) trimmed: u64,
 }
@@ -151,12 +167,37 @@ impl Samples {
                     run,
                     table: piece.guide.table.id(),
                     fate,
+                    is_spared: false,
                 });
             }
             offset += self.spacing / 2 + self.random.u64(..self.spacing);
             yield_core();
         }
         self.gap = offset - piece.offsets.end;
+    }
+
+    /// Chooses the garbage that is spared, from the newest page on: as much as the live pages, and at most `bytes_max`.
+    pub(super) fn spare(&mut self, bytes_max: u64) {
+        let first_page = first_row();
+        let first = self.rows.partition_point(|sample| sample.key < first_page);
+        let pages = &mut self.rows[first..];
+        let live_count = |some: &[Sample]| some.iter().filter(|it| it.is_live()).count();
+        let mut left = (live_count(pages) as u64).min(bytes_max / self.spacing);
+        for index in (0..pages.len()).rev() {
+            let near =
+                &pages[index.saturating_sub(NEIGHBOURS)..pages.len().min(index + NEIGHBOURS + 1)];
+            let is_mostly_dead = LIVE_PART_SPARED * live_count(near) <= near.len();
+            let sample = &mut pages[index];
+            sample.is_spared = left > 0 && !sample.is_live() && !is_mostly_dead;
+            left -= u64::from(sample.is_spared);
+        }
+    }
+
+    /// Returns the first key of spared garbage after the next garbage from a key on.
+    pub(super) fn next_spared(&self, key: &Slice) -> Option<&Slice> {
+        let first = self.rows.partition_point(|sample| sample.key < *key);
+        let mut later = self.rows[first..].iter().skip_while(|it| !it.is_garbage());
+        later.find(|it| it.is_spared).map(|it| &it.key)
     }
 
     /// Notes that a table was chosen for its few samples. That removes the garbage which they show, and leaves the rest
@@ -171,10 +212,13 @@ impl Samples {
 
     pub(super) fn amounts(&self, version: &Version) -> Amounts {
         let in_pieces: u64 = version.runs.iter().map(Run::bytes).sum();
-        let obsolete = in_pieces * self.garbage_count() as u64 / self.rows.len().max(1) as u64;
+        let bytes_of = |count: usize| in_pieces * count as u64 / self.rows.len().max(1) as u64;
+        let obsolete = bytes_of(self.garbage_count());
+        let spared = bytes_of(self.rows.iter().filter(|it| it.is_spared).count());
         Amounts {
-            live: in_pieces - obsolete,
+            live: in_pieces - obsolete - spared,
             obsolete,
+            spared,
             trimmed: version.runs.iter().map(Run::trimmed_bytes).sum(),
         }
     }
@@ -200,11 +244,15 @@ impl Samples {
         bytes
     }
 
-    /// Whether the keys from this one on have at least half of the average density of garbage.
+    /// Whether the keys from this one on have at least half of the average density of garbage, and do not begin with
+    /// spared garbage.
     pub(super) fn is_rich_from(&self, key: &Slice) -> bool {
         let first = self.rows.partition_point(|sample| sample.key < *key);
         let count = self.garbage_in_window(first);
-        count > 0 && 2 * WINDOW_PART * count >= self.garbage_count()
+        let next = self.rows[first..].iter().find(|it| !it.is_live());
+        !next.is_some_and(|it| it.is_spared)
+            && count > 0
+            && 2 * WINDOW_PART * count >= self.garbage_count()
     }
 
     /// Returns the key at which the window with the most garbage begins.

@@ -82,6 +82,7 @@ mod tests {
         let amounts = Amounts {
             live: 1_000,
             obsolete,
+            spared: 0,
             trimmed: 0,
         };
         let rate = pace.write_rate_max(Backlog {

@@ -68,12 +68,7 @@ impl<'s> Situation<'s> {
     ) -> Self {
         let mut amounts = samples.amounts(version);
         let share = files.share_of(version);
-        let for_writers = space
-            .free_bytes
-            .saturating_sub(space.compaction_bytes().max(SPARE_BYTES));
-        // The garbage of all trees may take as much as is left for writers, and more once they have enough.
-        let surplus = for_writers.saturating_sub(WRITERS_BYTES);
-        let affordable = ((for_writers as f64 + 2.0 * surplus as f64) * share) as u64;
+        let affordable = affordable_bytes(space, share).saturating_sub(amounts.spared);
         let allowed = affordable.clamp(
             amounts.live / GARBAGE_PART_TIGHT,
             amounts.live / GARBAGE_PART,
@@ -275,7 +270,11 @@ impl<'s> Situation<'s> {
         } else {
             cursor.key.clone()
         };
-        Ok(self.intact_range_from(start))
+        let mut keys = self.intact_range_from(start);
+        if let Some(spared) = self.samples.next_spared(&keys.start) {
+            keys.end = keys.end.min(spared.clone());
+        }
+        Ok(keys)
     }
 
     fn damaged_ranges(&self) -> Vec<&Range<Slice>> {
@@ -358,6 +357,22 @@ impl<'s> Situation<'s> {
     fn rewrite(&self, run: usize, piece: &Piece) -> Job {
         self.job(Task::Rewrite, run..run + 1, piece.keys.clone())
     }
+}
+
+/// Returns the garbage for which a volume has room, for a tree with this share of all trees.
+fn affordable_bytes(space: Space, share: f64) -> u64 {
+    let for_writers = space
+        .free_bytes
+        .saturating_sub(space.compaction_bytes().max(SPARE_BYTES));
+    // The garbage of all trees may take as much as is left for writers, and more once they have enough.
+    let surplus = for_writers.saturating_sub(WRITERS_BYTES);
+    ((for_writers as f64 + 2.0 * surplus as f64) * share) as u64
+}
+
+/// Returns how much garbage may be spared, which leaves room for the usual amount.
+pub(super) fn spared_bytes_max(files: &Files, version: &Version, space: Space) -> u64 {
+    let affordable = affordable_bytes(space, files.share_of(version));
+    affordable.saturating_sub(version.bytes() / GARBAGE_PART) / 2
 }
 
 /// Moves a key back to the start of the piece that includes it, so that a step does not cut that piece in two.

@@ -1,5 +1,7 @@
 //! Trees on real files, on a volume whose size the tests make up. lsm-tree's own tree stands for release 0.1.0.
 
+mod pages;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;

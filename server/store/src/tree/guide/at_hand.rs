@@ -16,10 +16,10 @@ use rustix::fs::{Advice, AtFlags, StatxFlags, fadvise, statx};
 use rustix::io::{ReadWriteFlags, preadv2};
 
 use super::filter::{Probe, matches};
-use super::parts::{Parts, hash_in};
+use super::parts::Parts;
 use super::{Guide, Layout, first_from};
 use crate::aio::{ALIGNMENT_MAX, READ_BYTES_MAX, Read, is_in_page_cache};
-use crate::tree::row_key::PAGE_HASH;
+use crate::tree::row_key::is_stub;
 use crate::tree::sorted_keys::Needle;
 
 /// The reason why a lookup cannot go on.
@@ -145,8 +145,8 @@ impl Guide {
         if let Some(rows) = own.or_else(|| self.table.cache.get_block(self.id, handle.offset())) {
             return Ok(DataBlock::new(rows).point_read(key, SeqNo::MAX));
         }
-        // Stubs and pages are often used together with their neighbours, so they belong in the page cache.
-        let is_clustered = hash_in(key) == PAGE_HASH;
+        // Stubs are small enough for many of them to stay in the page cache.
+        let is_clustered = is_stub(key);
         if !is_clustered {
             let name = [self.id.tree_id(), self.id.table_id(), *handle.offset()];
             let hash = Builder::get_hash(name.map(u64::to_le_bytes).as_flattened());

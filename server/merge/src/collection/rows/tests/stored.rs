@@ -6,7 +6,7 @@ use crate::collection::leaf::LeafBuilder;
 use crate::collection::order::{Order, Target};
 use crate::collection::pages::{PageId, Pages};
 use crate::collection::rows::listing::{INNER, Listing};
-use crate::collection::rows::{NewNode, Rows};
+use crate::collection::rows::{MissingPages, NewNode, Rows};
 use fastrand::Rng;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
@@ -215,12 +215,10 @@ fn a_flat_list_is_converted_without_its_leaves_and_a_change_then_costs_one_path(
     world.take_reads();
     world.rows = world.load();
     let name = name(500);
-    assert!(
-        world
-            .rows
-            .missing_page(&Target::new(ORDER, &name, &[]))
-            .is_some()
-    );
+    let mut missing = MissingPages::new(&|_| false);
+    let target = Target::new(ORDER, &name, &[]);
+    assert!(!world.rows.reach(&target, &mut missing));
+    assert_eq!((missing.pages.len(), missing.has_more), (1, true));
     assert_eq!(world.take_reads(), 0);
     world.put(500, 1);
     assert_eq!(world.take_reads(), 3);
