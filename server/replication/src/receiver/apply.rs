@@ -186,7 +186,7 @@ impl Applier {
             let Some(received) = queue.take() else {
                 return Ok(());
             };
-            let joined;
+            let mut joined = None;
             let mut message = Message::decode(&received.payload)?;
             let mut bytes = received.payload.len();
             if let Message::Records {
@@ -200,9 +200,8 @@ impl Applier {
                 if !session.is_resyncing()
                     && let Some((end, all)) = queue.join(*database, packed)
                 {
-                    joined = all;
-                    bytes = joined.len();
-                    *packed = &joined;
+                    bytes = all.len();
+                    *packed = joined.insert(all);
                     *lsn = end;
                 }
             }
@@ -242,6 +241,9 @@ impl Applier {
             let flow = self.step(&mut session, &queue, bytes, |session, now, out| {
                 session.message(self, message, now, out)
             })?;
+            if let Some(buffer) = joined {
+                queue.give_back(buffer);
+            }
             if flow.is_break() {
                 return Ok(());
             }

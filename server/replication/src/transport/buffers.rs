@@ -8,25 +8,15 @@ use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 
 /// Sizes of the frames whose buffers are reused.
 const LARGE_BYTES: RangeInclusive<usize> = (64 << 10)..=(4 << 20);
-/// Most buffers that are kept.
-const KEPT_MAX: usize = 4;
+/// Most buffers that are kept. A queue of the least size holds about as many.
+const KEPT_MAX: usize = 16;
 /// Number of other frames in a row after which the buffers are freed. An idle link has several each second.
 const OTHER_FRAMES_MAX: u32 = 16;
 
 /// Returns an empty buffer that gets memory of its own, of which only the used part is resident. For smaller ones from
 /// 64 KiB on, the allocator keeps up to 4 MiB for each size and each thread.
-fn large_buffer() -> Vec<u8> {
+pub(super) fn large_buffer() -> Vec<u8> {
     Vec::with_capacity(576 << 10)
-}
-
-/// Makes room for more bytes, in a [large buffer](large_buffer) if they need one.
-pub(super) fn grow(buffer: &mut Vec<u8>, more_bytes: usize) {
-    let bytes = buffer.len() + more_bytes;
-    if bytes > buffer.capacity() && LARGE_BYTES.contains(&(2 * bytes)) {
-        let mut large = large_buffer();
-        large.append(buffer);
-        *buffer = large;
-    }
 }
 
 /// The reader's end.

@@ -1,6 +1,6 @@
 //! The queues between the socket and the applying thread.
 
-use super::buffers::{Returns, grow};
+use super::buffers::{Returns, large_buffer};
 use super::shortcut::Shortcut;
 use super::wire::WireError;
 use std::collections::VecDeque;
@@ -56,6 +56,7 @@ pub(crate) struct Queue {
     passed: VecDeque<Received>,
     answers: UnboundedSender<Vec<u8>>,
     shortcut: Option<Shortcut<Result<(), TransportError>>>,
+    spare: Option<Vec<u8>>,
 }
 
 impl Queue {
@@ -69,6 +70,7 @@ impl Queue {
             passed: VecDeque::new(),
             answers,
             shortcut,
+            spare: None,
         }
     }
 
@@ -116,8 +118,7 @@ impl Queue {
                     lsn,
                     packed,
                 }) if database == number && bytes + packed.len() <= JOINED_BYTES_MAX => {
-                    let mut all = joined.map_or_else(|| first.to_vec(), |(_, all)| all);
-                    grow(&mut all, packed.len());
+                    let mut all = joined.map_or_else(|| self.buffer_with(first), |(_, all)| all);
                     all.extend_from_slice(packed);
                     bytes = all.len();
                     joined = Some((lsn, all));
@@ -133,6 +134,18 @@ impl Queue {
             self.read_ahead();
         }
         joined
+    }
+
+    fn buffer_with(&mut self, bytes: &[u8]) -> Vec<u8> {
+        let mut buffer = self.spare.take().unwrap_or_else(large_buffer);
+        buffer.clear();
+        buffer.extend_from_slice(bytes);
+        buffer
+    }
+
+    /// Takes back the buffer of joined records, for the next ones.
+    pub(crate) fn give_back(&mut self, joined: Vec<u8>) {
+        self.spare = Some(joined);
     }
 
     /// Sends bytes to the source, unless the link has ended.
