@@ -38,7 +38,7 @@ pub fn wanted_elements<'a>(id: Id, args: &[&'a [u8]]) -> WantedElements<'a> {
             .as_rchunks()
             .1
             .iter()
-            .flat_map(added)
+            .filter_map(added)
             .flatten()
             .collect(),
         Id::ZPopMin | Id::ZPopMax => popped(id, args).map(Wanted::Removed).into_iter().collect(),

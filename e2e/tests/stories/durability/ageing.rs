@@ -100,6 +100,7 @@ fn play(story: &Story, server: &mut Server, seed: u64) -> Result<()> {
 fn fill_and_expire(server: &mut Server, random: &mut Rng) -> Result<()> {
     let instance = server.instance();
     let keys = instance.keys()?;
+    let former_percent = Usage::of(instance)?.volume_percent;
     let mut connection = instance.connect()?;
     let mut value = [0; 200];
     let refusal = (0..10_000).find_map(|number| {
@@ -123,7 +124,7 @@ fn fill_and_expire(server: &mut Server, random: &mut Rng) -> Result<()> {
         ensure!(instance.keys()? <= keys, "the hashes are still there");
         instance.ask::<()>(&["SET", "probe", "", "PX", "1"])?;
         let usage = Usage::of(instance)?;
-        ensure!(usage.volume_percent <= 94, "{usage:?}");
+        ensure!(usage.volume_percent <= former_percent + 1, "{usage:?}");
         Ok(Some(()))
     })
 }

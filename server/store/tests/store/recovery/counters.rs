@@ -193,7 +193,7 @@ fn state_bytes(site: &Site, key: &str) -> usize {
 fn count_in_terms(concurrency: Concurrency) -> (Site, Vec<usize>) {
     let mut site = Site::new(u64::MAX).write_as(1);
     site.write("h", |draft| {
-        assert!(draft.put(b"h", Kind::Hash, b"", b"100"))
+        assert!(draft.put(b"h", Kind::Hash, b"", b"100"));
     });
     let mut sizes = Vec::new();
     for term in 2..22 {
