@@ -20,6 +20,7 @@ use crate::span::Span;
 use crate::stripe::{Changes, LARGE_BYTES, Stripe, begin_flush};
 use crate::tree::{IndexEdits, ReadScope, Stubs, Summary, Tree, read_due};
 use lsm_tree::Slice;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::Origins;
@@ -74,6 +75,8 @@ impl Cells {
         let mut run_bytes: u64 = 0;
         let mut extent = Extent::Whole;
         let mut index_state = None;
+        let mut ahead = tree.counts_ahead.lock().clone();
+        let mut still_ahead = BTreeMap::<SliceId, Counts>::new();
         let result = tree.ingest(|scope, sink| {
             let mut stubs = Stubs::new(tree, self.large_bytes / STUB_DIVISOR);
             let mut index = IndexEdits::new(tree);
@@ -83,12 +86,16 @@ impl Cells {
             for id in SliceId::all() {
                 if bytes_max.is_some_and(|max| run_bytes >= max) && self.skip(id) {
                     extent = Extent::Part;
+                    still_ahead.extend(ahead.get_key_value(&id));
                     continue;
                 }
                 let (grown, changes, bytes) =
                     self.take_dirty(scope, id, has_room, &mut arena, &mut spans);
                 run_bytes = run_bytes.saturating_add(ROWS_GROWTH * bytes as u64);
                 *counts += grown;
+                if grown != Counts::default() {
+                    *ahead.entry(id).or_default() += grown;
+                }
                 for span in &spans {
                     for former in changes.former_of(span.hash) {
                         index.remove(span.hash, span.key(&arena), former);
@@ -126,8 +133,12 @@ impl Cells {
                 return Ok(());
             }
             let origins = Origins::clone(&self.lock_stripe(0).origins);
+            let mut stored = *counts;
+            for unwritten in still_ahead.values() {
+                stored -= *unwritten;
+            }
             sink.put_summary(&Summary {
-                counts: *counts,
+                counts: stored,
                 copies,
                 origins,
                 last_record: last_record.load(Ordering::Acquire),
@@ -140,6 +151,7 @@ impl Cells {
             seal()
         });
         self.snapshots.release();
+        *tree.counts_ahead.lock() = if result.is_ok() { still_ahead } else { ahead };
         if result.is_ok() {
             if let Some(state) = index_state {
                 tree.set_index(state);

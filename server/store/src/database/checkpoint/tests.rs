@@ -1,9 +1,12 @@
 //! Checkpoints that are written in parts.
 
 use crate::cells::Extent;
+use crate::log::LogError;
+use crate::lsn::AtomicLsn;
 use crate::resync::tests::world::{
-    Site, assert_no_page_is_lost_or_leaked, checkpoint, digest, unload_all,
+    Site, assert_no_page_is_lost_or_leaked, checkpoint, digest, name, unload_all,
 };
+use tandem_merge::NEVER;
 use tandem_support::tier;
 
 #[test]
@@ -38,4 +41,27 @@ fn a_crash_after_any_part_loses_nothing() {
         assert_no_page_is_lost_or_leaked(&site.database);
     }
     assert!(parts > 0, "no checkpoint was split");
+}
+
+#[test]
+fn a_part_after_a_failed_checkpoint_counts_only_the_keys_that_it_writes() {
+    let mut site = Site::new(1, 1).write_as_master();
+    site.act_often(300);
+    site.command(|draft| (0..50).for_each(|key| draft.set(name(key).as_bytes(), b"", NEVER)));
+    checkpoint(&site.database);
+    site.command(|draft| (0..40).for_each(|key| assert!(draft.delete(name(key).as_bytes()))));
+    let cells = &site.database.cells;
+    let failed = cells.ingest_dirty(
+        &cells.tree(),
+        &mut site.database.upkeep.lock().tree_counts,
+        &AtomicLsn::default(),
+        || Err(LogError::Full.into()),
+    );
+    failed.unwrap_err();
+    for (bytes_max, extent) in [(Some(1), Extent::Part), (None, Extent::Whole)] {
+        let written = site.database.attempt_checkpoint(bytes_max).unwrap();
+        assert_eq!(written, Some(extent));
+        let (_directory, restarted) = site.after_crash();
+        assert_eq!(restarted.cells.counts(), cells.counts());
+    }
 }
