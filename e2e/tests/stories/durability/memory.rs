@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, full_size};
+use tandem_e2e::usage::memory_bytes;
 use tandem_support::stop::Stop;
 
 use crate::stage::Pair;
@@ -98,6 +99,8 @@ fn more_data_than_memory_stays_within_its_bound_and_survives_restarts() -> Resul
 
 /// Additional memory of a test build over a release build.
 const TEST_BUILD: u64 = 12 * MEGABYTE;
+/// The resident code of a master in a release build. A test build has more than twice as much.
+const RELEASE_CODE: u64 = 21 * MEGABYTE;
 
 /// Bytes of the values, in the order in which they are written.
 const VALUE_SIZES: [usize; 4] = [1000, 50_000, 10_000, 300];
@@ -128,7 +131,7 @@ fn resident_memory_stays_within_its_bound_when_values_change_their_size() -> Res
 fn a_master_that_receives_writes_for_many_databases_stays_within_its_bound() -> Result<()> {
     let story = Story::alone();
     let pair = Pair::start(&[("maxmemory", "64mb"), ("databases", "256")])?;
-    let bound = 64 * MEGABYTE * 13 / 10 + 32 * MEGABYTE + TEST_BUILD;
+    let bound = 64 * MEGABYTE * 13 / 10 + 32 * MEGABYTE;
     let mut connection = pair.instances()[0].connect()?;
     let value = crate::stage::noise(VALUE_BYTES);
     let ((), peak) = with_peak(&pair.masters[1], || {
@@ -142,6 +145,8 @@ fn a_master_that_receives_writes_for_many_databases_stays_within_its_bound() -> 
         }
         Ok(())
     })?;
+    let code = memory_bytes(pair.masters[1].id(), "status", "RssFile")?;
+    let peak = peak - code + RELEASE_CODE;
     story.says(format_args!("peak {} MB", peak / MEGABYTE));
     ensure!(peak < bound, "{peak} bytes resident, the bound is {bound}");
     Ok(())
