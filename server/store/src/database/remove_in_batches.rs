@@ -58,6 +58,11 @@ impl Database {
     /// A receiver that needs it gets a full resync. The data is intact, and a checkpoint is requested to make it
     /// independent of that log.
     pub fn give_up_log_at(&self, lsn: Lsn) {
+        // A link and the scrub can find the same damage. Giving up more log would restart the full resync.
+        if lsn < self.serve_from() {
+            self.needs_checkpoint.store(true, Ordering::Release);
+            return;
+        }
         let segments = self.log.segments();
         let next = segments.into_iter().find(|info| info.base > lsn);
         let mut commit = self.commit.lock();
