@@ -133,12 +133,8 @@ impl Cells {
                 return Ok(());
             }
             let origins = Origins::clone(&self.lock_stripe(0).origins);
-            let mut stored = *counts;
-            for unwritten in still_ahead.values() {
-                stored -= *unwritten;
-            }
             sink.put_summary(&Summary {
-                counts: stored,
+                counts: without(*counts, &still_ahead),
                 copies,
                 origins,
                 last_record: last_record.load(Ordering::Acquire),
@@ -250,6 +246,14 @@ impl Cells {
             unsaved.copied = 0;
         }
     }
+}
+
+/// Takes the changes of some slices out of the counts.
+fn without(mut counts: Counts, changes: &BTreeMap<SliceId, Counts>) -> Counts {
+    for change in changes.values() {
+        counts -= *change;
+    }
+    counts
 }
 
 /// Empties the spans and their arena. Returns each span with its key and state, in the order of the tree.
