@@ -5,11 +5,16 @@ use super::flow::Flow;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 use tandem_instance::base::machine::wall_ms;
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::{Reply, SYNTAX};
 use tandem_store::StoreError;
 use tandem_store::background::run_at_low_priority;
+
+/// Longest wait of a save for compaction. Each save adds a run, however little it writes.
+const BACKLOG_WAIT_MAX: Duration = Duration::from_secs(2);
+const BACKLOG_PERIOD: Duration = Duration::from_millis(10);
 
 pub(super) fn run(
     server: &Arc<Server>,
@@ -88,8 +93,12 @@ fn in_background(server: &Arc<Server>) {
 /// Creates a checkpoint of every database. A checkpoint is repeated if a flush has overtaken it.
 fn checkpoint(server: &Server) -> Result<(), StoreError> {
     server.stats.saves.begin(wall_ms());
+    let deadline = Instant::now() + BACKLOG_WAIT_MAX;
     let tried = run_at_low_priority(&|| {
         server.instance.store.opened().try_for_each(|database| {
+            while database.has_backlog_of_runs() && Instant::now() < deadline {
+                std::thread::sleep(BACKLOG_PERIOD);
+            }
             while !database.checkpoint()? {}
             Ok(())
         })

@@ -12,8 +12,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 const STEP_PAUSE_MIN: Duration = Duration::from_millis(150);
 /// Pause after a step has failed.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
-/// Number of runs above which indexing waits for compaction, because each step adds one. Writers are not throttled yet.
-const RUNS_MAX: u64 = 28;
 
 /// Runs until the server stops, which waits for at most one step. Rests for at least half of the time.
 pub(crate) fn run(server: &Server) {
@@ -26,8 +24,7 @@ pub(crate) fn run(server: &Server) {
             if server.upkeep.is_stopped() {
                 return;
             }
-            if database.compaction_report().runs > RUNS_MAX && database.compaction_stall().is_none()
-            {
+            if database.has_backlog_of_runs() {
                 continue;
             }
             match database.index_step() {

@@ -36,6 +36,13 @@ impl Database {
         self.cells.tree().compaction_stall()
     }
 
+    /// Whether work that adds a run, and that the throttle does not hold back, should let compaction catch up first.
+    pub fn has_backlog_of_runs(&self) -> bool {
+        /// Just below the number of runs from which writers are throttled.
+        const RUNS_MAX: u64 = 28;
+        self.compaction_report().runs > RUNS_MAX && self.compaction_stall().is_none()
+    }
+
     /// Whether compaction could free space on a full volume if it had the reserve.
     pub fn has_stuck_garbage(&self, reserve: &Reserve) -> bool {
         let is_full = |space: Space| space.free_bytes < reserve.bytes(space);
