@@ -11,9 +11,10 @@ const COMMANDS: &str = "\
     stralgo trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange \
     vrem vsetattr vsim \
     expiremember expirememberat pexpirememberat replping rreplay \
-    clearcache clearreplicationid compactrange dbslaveof delbackup delvx diskrecovery hscanx \
-    padding pkcluster pkhrscanrange pkhscanrange pkpatternmatchdel pkrscanrange pkscanrange pksetexat \
-    purgelogsto scandb scanx tcmalloc";
+    bgsaveoff cache clearcache clearreplicationid compactrange dbslaveof delbackup disablewal diskrecovery \
+    hscanx padding pkcluster pkhrscanrange pkhscanrange pkrscanrange pkscanrange ptype purgelogsto scandb \
+    scanx slotscleanup slotscleanupoff slotsdel slotshashkey slotsinfo slotsmgrtone slotsmgrtslot \
+    slotsmgrttagone slotsmgrttagslot slotsreload slotsreloadoff slotsscan tcmalloc trysync";
 
 const CATEGORIES: &str = "array cms cuckoo replication search tdigest timeseries topk";
 

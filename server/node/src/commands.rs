@@ -43,6 +43,7 @@ mod long_read;
 mod memory;
 mod migrate;
 mod moving;
+mod pattern_delete;
 mod pubsub;
 mod quorum;
 mod replication;
@@ -222,6 +223,7 @@ fn deny(
         Denial::Dismissed => Flow::Close,
     };
     context.session.awaited.detached = None;
+    context.session.awaited.search = None;
     migrate::abandon(context.session, reply, start);
     moving::abandon(context.session, reply, start);
     ControlFlow::Continue(flow)
@@ -303,6 +305,7 @@ fn run_non_data(
             transaction::run(context, step, reply).map(|()| Flow::Next)
         }
         _ if spec.runs_script() => eval::run(context, step, reply),
+        Id::PkPatternMatchDel => pattern_delete::run(context, step, reply),
         Id::Migrate => migrate::run(context, step, reply),
         Id::Script => {
             scripting::run_alone(context, args, reply);

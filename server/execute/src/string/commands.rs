@@ -24,11 +24,14 @@ pub(crate) fn run(
         CommandId::GetDel => super::getdel(args, draft, reply),
         CommandId::GetEx => set::getex(args, draft, present, reply),
         CommandId::DelEx => compare::delex(args, draft, reply),
-        CommandId::DelIfEq => compare::delifeq(args, draft, reply),
+        CommandId::DelIfEq | CommandId::DelVx => compare::delifeq(args, draft, reply),
         CommandId::Digest => compare::digest(args, draft, reply),
         CommandId::SetNx => super::setnx(args, draft, reply),
         CommandId::SetEx => set::setex(args, TimeForm::Seconds, name, draft, present, reply),
         CommandId::PSetEx => set::setex(args, TimeForm::Milliseconds, name, draft, present, reply),
+        CommandId::PkSetExAt => {
+            set::setex(args, TimeForm::UnixSeconds, name, draft, present, reply)
+        }
         CommandId::MSet => super::mset(args, draft, reply),
         CommandId::MGet => super::mget(args, draft, reply),
         CommandId::MSetNx => super::msetnx(args, draft, reply),

@@ -82,7 +82,7 @@ pub(super) fn delex(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
     Ok(())
 }
 
-/// `DELIFEQ key value`
+/// `DELIFEQ key value`, `DELVX key value`
 pub(super) fn delifeq(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let holds = string_at(draft, args[1])?.as_deref() == Some(args[2]);
     reply.integer((holds && draft.delete(args[1])).into());

@@ -248,7 +248,7 @@ fn set_keeping_expiry(key: &[u8], value: &[u8], draft: &mut Draft<'_>) {
     }
 }
 
-/// `SETEX key seconds value`, `PSETEX key milliseconds value`
+/// `SETEX key seconds value`, `PSETEX key milliseconds value`, `PKSETEXAT key unix-time-seconds value`
 pub(crate) fn setex(
     args: &[&[u8]],
     form: TimeForm,

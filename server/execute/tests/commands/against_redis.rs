@@ -24,7 +24,7 @@ const LINES: usize = 6000;
 const SHOWN_MAX: usize = 25;
 /// Lines after which both databases are reset.
 const ROUND_LINES: usize = 400;
-/// Beginnings of the lines in case files that Redis 8 answers otherwise. Tandem answers as Valkey or Redis 7 does.
+/// Beginnings of the lines in case files that Redis 8 answers otherwise. Tandem answers as Valkey, Pika or Redis 7 does.
 const DELIBERATE: &[&str] = &[
     "OBJECT REFCOUNT",
     "OBJECT ENCODING k",
@@ -33,6 +33,8 @@ const DELIBERATE: &[&str] = &[
     "GEOPOS g ne",
     "SORT blanks",
     "DELIFEQ",
+    "DELVX",
+    "PKSETEXAT",
 ];
 
 #[test]

@@ -28,8 +28,11 @@ const QUICK_ARGS_MAX: usize = 64;
 /// The fast path declines forms such as `SET k v NX GET`, whose key is then locked again and read.
 #[inline]
 pub(crate) fn access(server: &Server, spec: &CommandSpec, count: usize) -> Access {
-    use CommandId::{PSetEx, Set, SetEx};
-    let replaces = matches!((spec.id, count), (Set, 3 | 5) | (SetEx | PSetEx, _));
+    use CommandId::{PSetEx, PkSetExAt, Set, SetEx};
+    let replaces = matches!(
+        (spec.id, count),
+        (Set, 3 | 5) | (SetEx | PSetEx | PkSetExAt, _)
+    );
     if replaces && !server.frontend.notifier.is_on() {
         Access::Replace
     } else {

@@ -5,7 +5,7 @@ mod flush;
 mod scanning;
 mod swap;
 
-pub(super) use scanning::{FoundKeys, scan};
+pub(super) use scanning::{FoundKeys, scan, scan_step};
 
 use super::context::Context;
 use super::flow::Flow;
@@ -14,7 +14,7 @@ use super::resolve::{check_flush, flushed_by, open_parts};
 use super::step::Step;
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
-use scanning::{extent_of, scan_step};
+use scanning::extent_of;
 use tandem_merge::Kind;
 use tandem_proto::Refusal;
 use tandem_proto::command::CommandId;

@@ -206,6 +206,7 @@ fn a_consumer_that_is_created_implicitly_is_announced_once() {
 }
 
 /// The events are those of Redis 8.8, and of Valkey 9.1 for `DELIFEQ` and the order within `MSETEX`.
+/// Pika's commands have those of the commands that they stand for.
 #[test]
 fn newer_writes_publish_their_events() {
     let site = Site::start(&["--notify-keyspace-events", "KA"]);
@@ -221,6 +222,10 @@ fn newer_writes_publish_their_events() {
         ("MSETEX 1 k v NX", ""),
         ("MSETEX 1 k v EX 100", "set expire"),
         ("DELIFEQ k v", "del"),
+        ("PKSETEXAT k 99999999999 v", "set expire"),
+        ("DELVX k v", "del"),
+        ("SET k v", "set"),
+        ("PKPATTERNMATCHDEL k", "del"),
         ("INCREX k EX 100 ENX", "incrby expire"),
         ("INCREX k EX 100 ENX", "incrby"),
         ("INCREX k UBOUND 2 EX 100", ""),

@@ -109,6 +109,7 @@ fn is_dangerous(named: Named) -> bool {
         "info",
         "keys",
         "migrate",
+        "pkpatternmatchdel",
         "restore",
         "restore-asking",
         "swapdb",

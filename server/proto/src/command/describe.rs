@@ -113,9 +113,23 @@ pub fn refuse_unknown<'a>(args: impl IntoIterator<Item = &'a [u8]>, reply: &mut 
         let _ = write!(shown, "'{}' ", echo(arg, left));
     }
     reply.error_display(format_args!(
-        "ERR unknown command '{}', with args beginning with: {shown}",
-        echo(name, ECHO_BYTES_MAX)
+        "ERR unknown command '{}', with args beginning with: {shown}{}",
+        echo(name, ECHO_BYTES_MAX),
+        alternative(name)
     ));
+}
+
+/// Returns advice for a command of Pika that has a replacement. It is empty for all other names.
+fn alternative(name: &[u8]) -> &'static str {
+    match name.to_ascii_lowercase().as_slice() {
+        b"scanx" => "(keys are not ordered by name; use SCAN with TYPE and MATCH)",
+        b"hscanx" => "(fields are not ordered by name; use HSCAN)",
+        b"pkscanrange" | b"pkrscanrange" | b"pkhscanrange" | b"pkhrscanrange" => {
+            "(names are not ordered; keep them in a sorted set, and use ZRANGE with BYLEX)"
+        }
+        b"ptype" => "(a key has only one type; use TYPE)",
+        _ => "",
+    }
 }
 
 /// Shortens client input for an error message.

@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 const REDIS: &[(&str, &str)] = &[
     (
         "Strings and counters",
-        "append decr decrby delex delifeq digest get getdel getex getrange getset incr incrby \
-         incrbyfloat increx lcs mget mset msetex msetnx psetex set setex setnx setrange strlen substr",
+        "append decr decrby delex delifeq delvx digest get getdel getex getrange getset incr incrby \
+         incrbyfloat increx lcs mget mset msetex msetnx pksetexat psetex set setex setnx setrange strlen substr",
     ),
     (
         "Bitmaps",
@@ -67,7 +67,7 @@ const REDIS: &[(&str, &str)] = &[
     (
         "Keys",
         "copy del dump exists expire expireat expiretime keys migrate move object persist pexpire \
-         pexpireat pexpiretime pttl randomkey rename renamenx restore restore-asking scan sort \
+         pexpireat pexpiretime pkpatternmatchdel pttl randomkey rename renamenx restore restore-asking scan sort \
          sort_ro touch ttl type unlink wait waitaof waitsites",
     ),
     ("Transactions", "discard exec multi unwatch watch"),

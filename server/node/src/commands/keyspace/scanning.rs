@@ -29,7 +29,7 @@ pub(super) fn extent_of(args: &[&[u8]]) -> Extent {
 }
 
 /// Visits about `count` visible keys from a cursor on, and returns the next cursor.
-pub(super) fn scan_step(
+pub(crate) fn scan_step(
     database: &Database,
     attempt: Attempt<'_>,
     cursor: u64,

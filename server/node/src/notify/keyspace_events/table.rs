@@ -133,7 +133,7 @@ impl<'k> Ran<'_, 'k> {
             }
             IncrEx if before.has_expiry && has_option(args, &["enx"]) => false,
             IncrEx => has_option(args, &["ex", "px", "exat", "pxat"]),
-            SetEx | PSetEx => true,
+            SetEx | PSetEx | CommandId::PkSetExAt => true,
             _ => has_expiry_time(id, args),
         };
         sets_expiry.then_some(Event::EXPIRE)
@@ -243,6 +243,7 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         | Id::GetDel
         | Id::DelEx
         | Id::DelIfEq
+        | Id::DelVx
         | Id::HGetEx
         | Id::HExpire
         | Id::HPExpire
@@ -265,6 +266,7 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         | Id::SetNx
         | Id::SetEx
         | Id::PSetEx
+        | Id::PkSetExAt
         | Id::MSet
         | Id::MSetEx
         | Id::MSetNx

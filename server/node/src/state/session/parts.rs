@@ -95,6 +95,8 @@ pub struct Awaited {
     pub user_change: Option<Lsn>,
     /// Set while the current command runs on a copy of its key.
     pub detached: Option<Box<Detached>>,
+    /// Set while the current command searches for keys to delete. It receives them as an encoded reply.
+    pub search: Option<Arc<OnceLock<Vec<u8>>>>,
 }
 
 /// The progress of the current command and of the connection.

@@ -133,6 +133,11 @@ macro_rules! generic_commands {
             "1.0.0" "O(N) for a database of N keys"
             "pattern"
             "Lists all keys that match a pattern.",
+        PkPatternMatchDel "pkpatternmatchdel" -2 [WRITE NOSCRIPT NO_MULTI] []
+            Alone ShowsData [FOLLOWS_KEYS LIMITED_IN_SHARD]
+            "0.3.0" "O(N) for a database of N keys"
+            "pattern [STRING | HASH | LIST | SET | ZSET | STREAM] [count]"
+            "Removes up to 100 keys that match a pattern, as in Pika.",
         RandomKey "randomkey" 1 [READONLY] []
             AllKeys ShowsData [FOLLOWS_KEYS]
             "1.0.0" "O(1)"

@@ -40,6 +40,11 @@ macro_rules! string_commands {
             "9.0.0" "O(N) for a string of N bytes"
             "key value"
             "Removes a key if it holds the given string.",
+        DelVx "delvx" 3 [WRITE FAST] [at(1, Remove)]
+            Data ShowsData []
+            "0.3.0" "O(N) for a string of N bytes"
+            "key value"
+            "Removes a key if it holds the given string. This is Pika's name for DELIFEQ.",
         Digest "digest" 2 [READONLY FAST] [at(1, Read)]
             Data ShowsData []
             "8.4.0" "O(N) for a string of N bytes"
@@ -60,6 +65,11 @@ macro_rules! string_commands {
             "2.6.0" "O(1)"
             "key milliseconds value"
             "Sets a key with an expiry in milliseconds.",
+        PkSetExAt "pksetexat" 4 [WRITE DENYOOM] [at(1, Replace)]
+            Data ShowsData []
+            "0.3.0" "O(1)"
+            "key unix-time-seconds value"
+            "Sets a key that expires at a Unix time. This is Pika's form of SET with EXAT.",
         MSet "mset" -3 [WRITE DENYOOM] [pairs(1, Replace)]
             Data ShowsData []
             "1.0.1" "O(N) for N keys"
