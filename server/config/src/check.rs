@@ -237,6 +237,14 @@ fn check_passwords(
             );
         }
     }
+    if config.userpass.is_some() && !has_password(config) {
+        return refuse(
+            &["userpass"],
+            "`userpass` is set without `requirepass`, so clients without a password would have all permissions"
+                .to_owned(),
+            "set `requirepass` to the administrator's password",
+        );
+    }
     Ok(())
 }
 
@@ -328,6 +336,11 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
         warnings.push(format!(
             "`bind` lets other machines in and there is no password: {consequence}; set `requirepass`"
         ));
+    }
+    if config.userpass.is_none() && !config.userblacklist.is_empty() {
+        warnings.push(
+            "`userblacklist` restricts only the clients that log in with `userpass`, which is not set".to_owned(),
+        );
     }
     let dials = config.replicaof.is_some() || config.double_master().is_some();
     if dials && config.requirepass.is_some() && config.masterauth.is_none() {

@@ -145,6 +145,10 @@ pub struct Config {
     pub requirepass_previous: Option<Secret>,
     /// File with `requirepass` and, on a second line, `requirepass-previous`.
     pub requirepass_file: Option<PathBuf>,
+    /// Password with which `AUTH` logs in as Pika's user `limit`.
+    pub userpass: Option<Secret>,
+    /// Commands that this user may not run, in lower case.
+    pub userblacklist: Vec<String>,
     /// File with users.
     pub aclfile: Option<PathBuf>,
     /// Users of `user` lines, by name.
@@ -362,6 +366,8 @@ impl Default for Config {
             requirepass: None,
             requirepass_previous: None,
             requirepass_file: None,
+            userpass: None,
+            userblacklist: Vec::new(),
             aclfile: None,
             users: BTreeMap::new(),
             command_names: CommandNames::default(),

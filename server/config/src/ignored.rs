@@ -373,12 +373,6 @@ static GROUPS: &[Group] = &[
         &[],
         "enable-protected-configs",
     ),
-    refused(
-        "define a user, such as `user app on >PASSWORD ~* &* +@all -flushall`, and let clients log \
-         in with `AUTH app PASSWORD`",
-        &[("userpass", ""), ("userblacklist", "")],
-        "",
-    ),
     refused("use `aclfile`", &[], "acl-file"),
     refused(
         "store the key without a passphrase (`openssl pkey -in OLD -out NEW`), and remove the key",

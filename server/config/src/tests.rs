@@ -296,7 +296,7 @@ fn unusual() -> Config {
         requirepass \":a \\\" '#\\n\"\nmasterauth \"\\\\x\"\n\
         server-id 127\ncluster-id 00112233445566778899aabbccddeeff00112233\nboot-role waiting\n\
         double-master-ip ::2\ndouble-master-port 7002\ndouble-master-server-id 126\n\
-        requirepass-previous p\nlink-secret s\nlink-secret-previous r\nprotected-mode no\n\
+        requirepass-previous p\nuserpass u\nuserblacklist KEYS, flushall\nlink-secret s\nlink-secret-previous r\nprotected-mode no\n\
         duplication-port 9122\nduplication-enabled no\ncluster-enabled yes\nlink-allow-cleartext yes\n\
         tls-allow-plaintext yes\n\
         cluster-emulation seed 6379\n\

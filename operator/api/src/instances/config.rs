@@ -6,7 +6,7 @@ use kube::core::{Message, Rule};
 /// Reserved keys, with their aliases: the operator sets them, they name a file, or they would lock the operator out.
 /// Together with [`LIVE_KEYS`] and [`START_KEYS`], these are all keys of the server; a test of the operator checks
 /// that.
-pub const OPERATOR_KEYS: [&str; 62] = [
+pub const OPERATOR_KEYS: [&str; 64] = [
     "port",
     "bind",
     "dir",
@@ -69,6 +69,8 @@ pub const OPERATOR_KEYS: [&str; 62] = [
     "pidfile",
     "include",
     "user",
+    "userpass",
+    "userblacklist",
 ];
 
 /// Keys that users may set and that take effect when a server starts.

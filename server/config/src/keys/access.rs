@@ -4,7 +4,7 @@ use super::Change::{AtRunTime, AtStart};
 use super::words::CHANNEL_WORDS;
 use super::{Key, Read, key, read, show};
 use crate::Secret;
-use crate::value;
+use crate::{limited_user, value};
 
 pub(super) static KEYS: &[Key] = &[
     key!(
@@ -34,6 +34,20 @@ pub(super) static KEYS: &[Key] = &[
         One,
         |c, v| c.requirepass_file = read::path(v),
         |c| show::path(c.requirepass_file.as_ref())
+    ),
+    key!(
+        "userpass",
+        AtRunTime,
+        One,
+        |c, v| c.userpass = Secret::new(v),
+        |c| show::exposed(c.userpass.as_ref())
+    ),
+    key!(
+        "userblacklist",
+        AtRunTime,
+        Words,
+        |c, v| c.userblacklist = limited_user::parse_blacklist(v)?,
+        |c| c.userblacklist.join(",")
     ),
     key!(
         "aclfile",

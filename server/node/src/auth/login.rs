@@ -5,6 +5,7 @@ use super::users::Users;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_acl::DEFAULT_USER;
+use tandem_config::LIMITED_USER;
 use tandem_instance::Instance;
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Protocol;
@@ -14,8 +15,24 @@ pub(crate) const WRONG_PASSWORD: &str =
 pub(crate) const NO_PASSWORD: &str = "ERR AUTH <password> called without any password configured for the \
     default user. Are you sure your configuration is correct?";
 
-/// Returns the user if the password is valid.
+/// Returns the user if the password is valid. As in Pika, one that is not valid for the default user can be that of the
+/// limited user.
 pub(crate) fn authenticate(
+    users: &Users,
+    instance: &Instance,
+    user: &[u8],
+    password: &[u8],
+) -> Option<Arc<Account>> {
+    let named = check_password(users, instance, user, password);
+    if named.is_some() || user != DEFAULT_USER.as_bytes() {
+        return named;
+    }
+    // With `nopass`, it would accept every wrong password.
+    check_password(users, instance, LIMITED_USER.as_bytes(), password)
+        .filter(|it| !it.user.is_open())
+}
+
+fn check_password(
     users: &Users,
     instance: &Instance,
     user: &[u8],

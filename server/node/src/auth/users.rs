@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! configuration   `default`, if `requirepass` is set or an operator manages the instance;
-//!                 `user` lines
+//!                 `user` lines; `limit`, if `userpass` is set
 //! aclfile         read again when it changes
 //! ACL SETUSER     the system database: recovered and replicated as data is
 //! ```
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_acl::{DEFAULT_USER, User};
-use tandem_config::{Config, acl_file};
+use tandem_config::{Config, LIMITED_USER, acl_file};
 use tandem_instance::Instance;
 use tandem_link::backup::SavedUsers;
 use tandem_lock::{Mutex, RwLock, order};
@@ -208,7 +208,13 @@ impl Users {
         self.update(|table| {
             table.configured = configured(config.requirepass.is_none());
             table.is_reserved = config.reserves_default_user();
-            table.lines = accounts(&config.users);
+            let mut users = config.users.clone();
+            users.extend(
+                config
+                    .limited_user()
+                    .map(|user| (LIMITED_USER.to_owned(), user)),
+            );
+            table.lines = accounts(&users);
         });
     }
 

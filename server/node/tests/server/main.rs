@@ -45,6 +45,7 @@ mod pair;
 mod passwords;
 mod pause;
 mod peers;
+mod pika;
 mod pubsub;
 mod quorum;
 mod refill;
