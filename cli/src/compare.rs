@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_execute::is_same_json;
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure};
 use tandem_operator_core::tools::compare::{Comparison, KEYS_MAX, ROUND_PAUSE, SHOWN_MAX, Side};
@@ -15,8 +14,12 @@ use tandem_proto::admin::AdminCommand;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::shard_status;
-use crate::keyspace::difference::{Difference, Walk, differences};
-use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Pair, Remote};
+use crate::keyspace::census;
+use crate::keyspace::difference::{Difference, Walk, compare};
+use crate::keyspace::pair::Pair;
+use crate::keyspace::reading::Purpose;
+use crate::keyspace::remote::Remote;
+use crate::keyspace::sources::Sources;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompareOptions {
@@ -29,22 +32,27 @@ pub(crate) struct CompareOptions {
 
 /// Runs `tandem compare`. Returns whether no key differs.
 pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
-    let [(own, database), (other, other_database)] = options.pair.resolve()?;
+    let (own, others) = options.pair.resolve()?;
     let timeout = Duration::from_secs(options.timeout.into());
-    let mut here = own.connect(PASSWORD_VARIABLE).await?;
-    let mut there = other.connect(OTHER_PASSWORD_VARIABLE).await?;
-    if is_whole_tandem(&mut here).await? && is_whole_tandem(&mut there).await? {
-        let comparison = Comparison {
-            here: Side(&mut here, database),
-            there: Side(&mut there, other_database),
-            timeout,
-            is_same_document: Some(is_same_json),
-        };
-        return comparison.run().await;
+    if let [other] = &others[..] {
+        let mut here = own.connect().await?;
+        let mut there = other.connect().await?;
+        if is_whole_tandem(&mut here).await? && is_whole_tandem(&mut there).await? {
+            let comparison = Comparison {
+                here: Side(&mut here, own.database),
+                there: Side(&mut there, other.database),
+                timeout,
+                is_same_document: Some(is_same_json),
+            };
+            return comparison.run().await;
+        }
     }
-    let mut here = Remote::open(here, (&own, PASSWORD_VARIABLE), database).await?;
-    let mut there = Remote::open(there, (&other, OTHER_PASSWORD_VARIABLE), other_database).await?;
-    here.ensure_distinct(&mut there).await?;
+    let mut here = Remote::open(&own).await?;
+    let mut there = Sources::open(&others).await?;
+    for other in there.all() {
+        here.ensure_distinct(other).await?;
+    }
+    here.agree_with(there.all());
     compare_by_reading(&mut here, &mut there, timeout).await
 }
 
@@ -56,7 +64,10 @@ async fn is_whole_tandem(server: &mut Connection) -> Result<bool> {
     {
         Ok(_) => Ok(shard_status(server).await?.is_none()),
         // Servers word "unknown command" differently. A user without the permission can still read.
-        Err(Failure::Refused(refusal)) if refusal.is_generic() || refusal.code == Code::NoPerm => {
+        Err(Failure::Refused(refusal))
+            if refusal.is_generic()
+                || matches!(refusal.code_in_any_case(), Code::Err | Code::NoPerm) =>
+        {
             Ok(false)
         }
         Err(error) => Err(error.into()),
@@ -66,23 +77,30 @@ async fn is_whole_tandem(server: &mut Connection) -> Result<bool> {
 /// Reads all keys of both servers, and prints those that do not become equal within `timeout`.
 async fn compare_by_reading(
     here: &mut Remote,
-    there: &mut Remote,
+    there: &mut Sources,
     timeout: Duration,
 ) -> Result<bool> {
     let (mut walk, mut suspects) = (Walk::default(), BTreeMap::new());
     while let Some(found) = walk.next(here, there, |_| false).await? {
-        suspects.extend(found);
+        suspects.extend(found.differences);
         ensure!(
             suspects.len() < KEYS_MAX,
             "more than {KEYS_MAX} keys differ or are being copied; check the addresses and the lag"
         );
     }
     let begun = Instant::now();
-    let may_change = |how: &Difference| !matches!(how, Difference::Unreadable(_));
+    let may_change = |how: &Difference| {
+        !matches!(
+            how,
+            Difference::Unreadable(_) | Difference::Hidden | Difference::HyperLogLog
+        )
+    };
     while suspects.values().any(may_change) && begun.elapsed() < timeout {
         sleep(ROUND_PAUSE).await;
-        let keys: Vec<_> = std::mem::take(&mut suspects).into_keys().collect();
-        suspects.extend(differences(here, there, &keys).await?);
+        let changing = suspects.extract_if(.., |_, how| may_change(how));
+        let keys: Vec<_> = changing.map(|(key, _)| key).collect();
+        let findings = compare(here, there, &keys, Purpose::Comparison).await?;
+        suspects.extend(findings.differences);
     }
     for (key, how) in suspects.iter().take(SHOWN_MAX) {
         view::put(&how.line(key));
@@ -93,5 +111,19 @@ async fn compare_by_reading(
         suspects.len(),
         walk.key_count
     ));
-    Ok(suspects.is_empty())
+    Ok(suspects.is_empty() && counts_add_up(here, there, walk.key_count).await?)
+}
+
+/// Checks that the other side has no more keys than its scans have listed. Clients may have added some since, so this
+/// server's count is accepted too.
+async fn counts_add_up(here: &mut Remote, there: &mut Sources, listed: usize) -> Result<bool> {
+    let counted = census::take(there).await?;
+    let known = here.key_count().await?.max(listed as u64);
+    if counted <= known {
+        return Ok(true);
+    }
+    view::put(&format!(
+        "The other side counts {counted} keys, so it has not listed all, or clients have just added some. Compare again.\n"
+    ));
+    Ok(false)
 }

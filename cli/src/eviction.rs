@@ -4,12 +4,13 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, Failure};
+use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure};
 use tandem_operator_core::view;
 use tokio::time::{Instant, sleep};
 
 use crate::exchange::info_field;
+use crate::keyspace::pair::Place;
+use crate::keyspace::remote::Remote;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Time without growth after which the data counts as measured. Large collections are measured once a second.
@@ -112,13 +113,13 @@ impl Evictions {
 }
 
 /// The masters of a target that may evict keys, with their states before keys are sent.
-pub(crate) struct Caches(Vec<(Endpoint, Evictions)>);
+pub(crate) struct Caches(Vec<(Place, Evictions)>);
 
 impl Caches {
-    pub(crate) async fn before_import(masters: Vec<Endpoint>) -> Result<Self> {
+    pub(crate) async fn before_import(target: &Remote) -> Result<Self> {
         let mut all = Vec::new();
-        for master in masters {
-            let cache = Cache::of(&mut master.connect(PASSWORD_VARIABLE).await?).await?;
+        for master in target.masters() {
+            let cache = Cache::of(&mut master.connect().await?).await?;
             all.extend(cache.map(|cache| (master, Evictions(Some(cache)))));
         }
         Ok(Self(all))
@@ -126,9 +127,7 @@ impl Caches {
 
     pub(crate) async fn ensure_no_evictions(&self) -> Result<()> {
         for (master, evictions) in &self.0 {
-            evictions
-                .ensure_none(&mut master.connect(PASSWORD_VARIABLE).await?)
-                .await?;
+            evictions.ensure_none(&mut master.connect().await?).await?;
         }
         Ok(())
     }

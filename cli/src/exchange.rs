@@ -58,6 +58,19 @@ impl Request {
         });
     }
 
+    /// Appends the commands of another request to the open transaction.
+    pub(crate) fn append(&mut self, other: &Self) {
+        assert!(self.is_in_transaction, "a transaction has been begun");
+        let start = self.bytes.len();
+        self.bytes.extend_from_slice(&other.bytes);
+        self.count += other.count;
+        self.commands.extend(other.commands.iter().map(|it| Placed {
+            bytes: start + it.bytes.start..start + it.bytes.end,
+            slot: it.slot,
+            is_continued: true,
+        }));
+    }
+
     /// Iterates over the indexes of each transaction, and of each command outside of one.
     pub(crate) fn units(&self) -> impl Iterator<Item = Range<usize>> {
         let units = self.commands.split_inclusive(|it| !it.is_continued);

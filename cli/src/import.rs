@@ -62,7 +62,7 @@ pub(crate) fn run(options: ImportOptions, runtime: &Runtime) -> Result<()> {
             );
         }
     }
-    let caches = runtime.block_on(Caches::before_import(target.masters(&endpoint)))?;
+    let caches = runtime.block_on(Caches::before_import(&target))?;
     for snapshot in snapshots {
         let sent = input::watch("importing", |watch| {
             watch(snapshot.file());

@@ -87,7 +87,7 @@ enum Command {
     /// Restore a backup into a running server that has no data
     Restore(backup::restore::RestoreOptions),
     /// Fill an empty database from another server without PSYNC, such as Kvrocks or a hosted Redis
-    Copy(copy::run::CopyOptions),
+    Copy(copy::options::CopyOptions),
     /// Compare a database of two servers, also while clients write
     Compare(compare::CompareOptions),
     /// Run the instances of a resource on this machine, with automatic failover

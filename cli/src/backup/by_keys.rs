@@ -175,7 +175,7 @@ pub(super) async fn restore(target: &Target<'_>, archive: &Archive, mut plan: Pl
     )
     .await?;
     count(&mut remote, &parts, &mut steps).await?;
-    let caches = Caches::before_import(remote.masters(target.endpoint)).await?;
+    let caches = Caches::before_import(&remote).await?;
     let progress = Progress::new("restoring", plan.size());
     for (number, rest) in plan.databases {
         let trial = try_out(archive, (&plan.backup, rest), number, &progress).await?;

@@ -5,14 +5,16 @@ use std::collections::BTreeSet;
 use anyhow::{Result, ensure};
 use tandem_proto::value::Value;
 
-use crate::exchange::{Request, errors, info_field};
-use crate::keyspace::remote::{Remote, Scan};
+use crate::exchange::{errors, info_field};
+use crate::keyspace::remote::Remote;
+use crate::keyspace::scan::Scan;
+use crate::keyspace::sources::Sources;
 
 /// Number of keys of the target that are looked up in the source before a copy resumes.
 const SAMPLE_KEYS: usize = 500;
 
-/// Most databases of Kvrocks that are searched for keys.
-const DATABASES_MAX: u32 = 1024;
+/// Most databases that are searched for keys.
+pub(super) const DATABASES_MAX: u32 = 1024;
 
 /// The key that the target of a cut-over has until it has taken over. No repair deletes it.
 pub(super) const MARK: &[u8] = b"tandem:growing";
@@ -48,19 +50,17 @@ pub(super) async fn ensure_empty(target: &mut Remote, remedy: &str) -> Result<()
 
 /// Refuses to resume if most keys of the target would be deleted. The source may have lost its data, or the target may
 /// have got other data since.
-pub(super) async fn ensure_related(source: &mut Remote, target: &mut Remote) -> Result<()> {
-    let (mut scan, mut request) = (Scan::default(), Request::default());
-    while request.count < SAMPLE_KEYS
+pub(super) async fn ensure_related(sources: &mut Sources, target: &mut Remote) -> Result<()> {
+    let mut scan = Scan::default();
+    let mut sample = Vec::new();
+    while sample.len() < SAMPLE_KEYS
         && let Some(keys) = scan.next(target).await?
     {
-        for key in keys.iter().filter(|key| *key != MARK) {
-            request.push(&[b"EXISTS", key]);
-        }
+        sample.extend(keys.into_iter().filter(|key| key != MARK));
     }
-    let replies = source.send(&request).await?;
-    let missing = replies.iter().filter(|reply| reply.as_integer() == Some(0));
+    let sample_count = sample.len();
     ensure!(
-        2 * missing.count() <= replies.len(),
+        2 * sources.missing(sample).await?.len() <= sample_count,
         "resuming would delete most keys of {}, because the source does not have them; check both servers, and add \
          --allow-deletions if that is right",
         target.address
@@ -68,44 +68,41 @@ pub(super) async fn ensure_related(source: &mut Remote, target: &mut Remote) -> 
     Ok(())
 }
 
-/// Returns the numbers of the source's other databases that have keys; `None` if it does not tell.
-pub(super) async fn other_databases(source: &mut Remote) -> Result<Option<BTreeSet<String>>> {
-    if source.dialect.is_kvrocks {
-        return other_databases_of_kvrocks(source).await.map(Some);
+/// Returns the numbers of the databases that have keys, except those in `known`; `None` if the server does not tell.
+pub(super) async fn other_databases(
+    source: &mut Remote,
+    known: &BTreeSet<u32>,
+) -> Result<Option<BTreeSet<u32>>> {
+    if !source.dialect.counts_keys() {
+        return scan_other_databases(source, known).await.map(Some);
     }
-    let own = source.database.to_string();
     let other = |line: &str| {
         let (number, counts) = line.strip_prefix("db")?.split_once(":keys=")?;
-        (number != own && !counts.starts_with("0,")).then(|| number.to_owned())
+        let number = number.parse().ok()?;
+        (!known.contains(&number) && !counts.starts_with("0,")).then_some(number)
     };
     let replies = source.call_each(&[b"INFO", b"keyspace"]).await?;
-    let lines = replies
-        .iter()
-        .filter_map(Value::as_str)
-        .flat_map(str::lines);
-    Ok(errors(&replies)
-        .next()
-        .is_none()
-        .then(|| lines.filter_map(other).collect()))
+    if errors(&replies).next().is_some() {
+        return Ok(None);
+    }
+    let texts = replies.iter().filter_map(Value::as_str);
+    Ok(Some(texts.flat_map(str::lines).filter_map(other).collect()))
 }
 
 /// Looks into each database, because `INFO keyspace` has only the counts of an earlier scan.
-async fn other_databases_of_kvrocks(source: &mut Remote) -> Result<BTreeSet<String>> {
+async fn scan_other_databases(source: &mut Remote, known: &BTreeSet<u32>) -> Result<BTreeSet<u32>> {
     let mut others = BTreeSet::new();
     if !source.obeys_select().await? {
         return Ok(others);
     }
     let own = source.database;
-    for number in (0..DATABASES_MAX).filter(|number| *number != own) {
-        let number = number.to_string();
-        if source
-            .call(&["SELECT", &number])
-            .await?
-            .as_error()
-            .is_some()
-        {
+    let extras = std::mem::take(&mut source.extras);
+    for number in (0..DATABASES_MAX).filter(|number| !known.contains(number)) {
+        let reply = source.call(&["SELECT", &number.to_string()]).await?;
+        if reply.as_error().is_some() {
             break;
         }
+        source.database = number;
         let mut scan = Scan::default();
         while let Some(keys) = scan.next(source).await? {
             if !keys.is_empty() {
@@ -114,6 +111,7 @@ async fn other_databases_of_kvrocks(source: &mut Remote) -> Result<BTreeSet<Stri
             }
         }
     }
-    source.ask(&["SELECT", &own.to_string()]).await?;
+    source.extras = extras;
+    source.select(own).await?;
     Ok(others)
 }

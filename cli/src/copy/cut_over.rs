@@ -11,7 +11,7 @@ use tandem_proto::{Address, Wording};
 use tokio::time::{Instant, sleep};
 
 use super::checks::MARK;
-use super::run::Copier;
+use super::copier::Copier;
 use super::settings::{copy_scripts, copy_settings};
 use super::succession::{call, cluster_of, ensure_one_database, successor};
 use crate::exchange::{Bytes, errors, word, words};
@@ -82,11 +82,11 @@ impl Copier {
         self.state.is_stale = true;
         let mut scripts = BTreeSet::new();
         for _ in 0..ATTEMPTS_MAX {
-            let defined = definitions(&mut self.source).await?;
+            let defined = definitions(self.sources.first()).await?;
             define(&mut self.target, &defined).await?;
             self.catch_up().await?;
-            copy_settings(&mut self.source, &mut self.target, kept_settings).await?;
-            copy_scripts(&mut self.source, &mut self.target, &mut scripts).await?;
+            copy_settings(self.sources.first(), &mut self.target, kept_settings).await?;
+            copy_scripts(self.sources.first(), &mut self.target, &mut scripts).await?;
             self.ensure_whole().await?;
             let begun = Instant::now();
             while begun.elapsed() < CALM_TIMEOUT {
@@ -103,7 +103,7 @@ impl Copier {
                         "handed over: writes paused for {time} ms, and clients are redirected now\n"
                     ));
                     // Clients can load scripts until they are redirected, even during the pause.
-                    let last = copy_scripts(&mut self.source, &mut self.target, &mut scripts);
+                    let last = copy_scripts(self.sources.first(), &mut self.target, &mut scripts);
                     if let Err(error) = last.await {
                         view::complain(&format!(
                             "warning: the newest scripts may be missing: {error:#}\n"
@@ -129,12 +129,12 @@ impl Copier {
         let begun = Instant::now();
         let (id, first) = cluster_of(&self.target)?;
         let address = redirect_to.cloned().unwrap_or(first);
-        match call(&mut self.source, CutOverCommand::Pause).await? {
+        match call(self.sources.first(), CutOverCommand::Pause).await? {
             Value::Error(text) => return Ok(Err(text)),
             name => self.awaited = Some(word(name)?),
         }
         ensure!(
-            successor(&mut self.source)
+            successor(self.sources.first())
                 .await?
                 .is_some_and(|it| it.cluster == id),
             "the source has begun to hand over to another cluster; use only one"
@@ -145,17 +145,18 @@ impl Copier {
         {
             self.poll().await?;
         }
-        ensure_one_database(&mut self.source).await?;
-        let is_exact =
-            self.awaited.take().is_none() && !self.state.is_stale && self.failed.is_empty();
+        ensure_one_database(self.sources.first()).await?;
+        let is_exact = self.awaited.take().is_none()
+            && !self.state.is_stale
+            && self.ledger.lacking_count() == 0;
         if !is_exact
             || self.has_due_keys()
-            || self.doubts != self.target_doubts()
-            || definitions(&mut self.source).await? != *defined
+            || self.doubts != self.current_doubts()
+            || definitions(self.sources.first()).await? != *defined
         {
             return Ok(Err("the copy was not complete within the pause".to_owned()));
         }
-        let reply = call(&mut self.source, CutOverCommand::To(address)).await?;
+        let reply = call(self.sources.first(), CutOverCommand::To(address)).await?;
         let Some(refusal) = reply.to_refusal() else {
             return Ok(Ok(()));
         };
@@ -169,9 +170,9 @@ impl Copier {
 
     async fn ensure_whole(&mut self) -> Result<()> {
         ensure!(
-            self.failed.is_empty(),
+            self.ledger.lacking_count() == 0,
             "{} keys cannot be copied; change or delete them",
-            self.failed.len()
+            self.ledger.lacking_count()
         );
         self.caches.ensure_no_evictions().await
     }

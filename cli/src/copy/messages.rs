@@ -3,16 +3,18 @@
 //! Messages wait in the master's output buffer between polls. If that overflows, the master closes the connection, so a
 //! loss is always noticed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
-use tandem_operator_core::instance_client::{Endpoint, Failure, Pipeline};
+use tandem_merge::Kind;
+use tandem_operator_core::instance_client::{Failure, Pipeline};
 use tandem_proto::value::{Value, encode_command};
 
-use crate::exchange::{Bytes, REPLY_TIMEOUT, info_field};
+use super::changes::Changes;
+use crate::exchange::{REPLY_TIMEOUT, errors, field, info_field};
 use crate::keyspace::nodes::MASTER_TIMEOUT;
-use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Remote};
+use crate::keyspace::remote::Remote;
 use crate::keyspace::router::Router;
 
 /// Number of keys at which a poll stops reading.
@@ -20,22 +22,16 @@ const POLL_KEYS_MAX: usize = 100_000;
 /// Interval at which the topology of a cluster is read. It is below the quiet period of the verification.
 const REFRESH_INTERVAL: Duration = Duration::from_millis(900);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
-const FLUSHED: &str = "the source has flushed or swapped a database";
-
-/// Result of a poll.
-#[derive(Default)]
-pub(super) struct Changes {
-    /// Keys that clients have written.
-    pub(super) written: BTreeSet<Bytes>,
-    /// Keys that have expired, or whose fields have.
-    pub(super) expired: BTreeSet<Bytes>,
-    /// Keys that were written or have expired.
-    pub(super) touched: BTreeSet<Bytes>,
-    /// Reason why any other key may have changed too.
-    pub(super) gap: Option<&'static str>,
-    /// Whether the source has more changes to report.
-    pub(super) is_behind: bool,
-}
+const FLUSHED: &str = "the source was flushed, swapped or reconfigured";
+/// Fields of `INFO` that change when keys may have changed without a notification. Tracking misses only the first.
+const SILENT_EVENTS: [&str; 6] = [
+    "cmdstat_swapdb",
+    "cmdstat_flushall",
+    "cmdstat_flushdb",
+    "cmdstat_config|resetstat",
+    "cmdstat_config|set",
+    "master_replid",
+];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Method {
@@ -46,14 +42,19 @@ pub(super) enum Method {
 }
 
 pub(super) struct Messages {
-    endpoint: Endpoint,
     pub(super) method: Method,
     /// By the address of the master.
     subscriptions: BTreeMap<String, Subscription>,
-    /// Statistics of the commands that change keys without a notification.
+    /// The values of [`SILENT_EVENTS`].
     flushes: Vec<String>,
     /// The version of a cluster's topology, and when it was read.
     topology: (Option<usize>, Instant),
+    /// The setting for notifications, if they were known to be enabled at the start.
+    flags: Option<String>,
+    /// Reason why a change may go unnoticed.
+    pub(super) limitation: Option<&'static str>,
+    /// Whether messages are known to arrive.
+    pub(super) is_proven: bool,
 }
 
 struct Subscription {
@@ -63,21 +64,47 @@ struct Subscription {
 }
 
 impl Messages {
-    pub(super) async fn open(
-        source: &mut Remote,
-        endpoint: Endpoint,
-        method: Method,
-    ) -> Result<Self> {
+    pub(super) async fn open(source: &mut Remote, method: Method) -> Result<Self> {
         let mut messages = Self {
-            endpoint,
             method,
             subscriptions: BTreeMap::new(),
             flushes: Vec::new(),
             topology: (source.router.as_ref().map(Router::version), Instant::now()),
+            flags: None,
+            limitation: None,
+            is_proven: true,
         };
         messages.subscribe(source).await?;
         messages.flushes = messages.flushes(source).await?;
+        if method == Method::Notifications {
+            messages.flags = notification_flags(source).await?;
+            messages.is_proven = messages.flags.is_some();
+            let replication = source.info("replication").await?.unwrap_or_default();
+            if messages.flags.is_none() {
+                messages.limitation =
+                    Some("the source does not confirm that it sends all notifications");
+            } else if source.dialect.is_tandem() {
+                messages.limitation =
+                    Some("Tandem sends no notifications for a flush on another master");
+            } else if info_field(&replication, "master_link_status").is_some() {
+                messages.limitation = Some("a replica sends no notifications for a full resync");
+            }
+        }
         Ok(messages)
+    }
+
+    /// Whether a value of this type can change without a message. Redis sends none for what a consumer group reads and
+    /// acknowledges, and modules need not send notifications.
+    pub(super) fn can_miss(&self, kind: Kind) -> bool {
+        let has_modules = self
+            .flags
+            .as_ref()
+            .is_some_and(|it| it.contains(['A', 'd']));
+        match kind {
+            Kind::Stream => true,
+            Kind::Json => self.method == Method::Notifications && !has_modules,
+            _ => self.method == Method::Notifications,
+        }
     }
 
     pub(super) async fn poll(&mut self, source: &mut Remote) -> Result<Changes> {
@@ -117,47 +144,86 @@ impl Messages {
         if std::mem::replace(&mut self.flushes, flushes) != self.flushes {
             changes.gap = Some(FLUSHED);
         }
+        if self.flags.is_some() && notification_flags(source).await?.is_none() {
+            self.flags = None;
+            self.limitation = Some("the source has stopped sending notifications");
+            self.is_proven = false;
+            changes.unnamed = self.limitation;
+        } else {
+            self.is_proven |= changes.key_count() > 0;
+        }
         Ok(changes)
     }
 
     /// Subscribes at exactly the masters of the source. Returns whether any was new.
     async fn subscribe(&mut self, source: &Remote) -> Result<bool> {
-        let (masters, mut is_new) = (source.masters(&self.endpoint), false);
-        self.subscriptions
-            .retain(|address, _| masters.iter().any(|it| it.server.address == *address));
+        let (masters, mut is_new) = (source.masters(), false);
+        self.subscriptions.retain(|address, _| {
+            masters
+                .iter()
+                .any(|it| it.endpoint.server.address == *address)
+        });
         let timeout = if source.is_sharded() {
             MASTER_TIMEOUT
         } else {
             REPLY_TIMEOUT
         };
         for master in masters {
-            if !self.subscriptions.contains_key(&master.server.address) {
-                let pipeline =
-                    Pipeline::new(master.connect(OTHER_PASSWORD_VARIABLE).await?, timeout)?;
+            if !self
+                .subscriptions
+                .contains_key(&master.endpoint.server.address)
+            {
+                let pipeline = Pipeline::new(master.connect().await?, timeout)?;
                 let subscription =
                     Subscription::begin(pipeline, self.method, source.database).await?;
                 self.subscriptions
-                    .insert(master.server.address, subscription);
+                    .insert(master.endpoint.server.address, subscription);
                 is_new = true;
             }
         }
         Ok(is_new)
     }
 
-    async fn flushes(&self, source: &mut Remote) -> Result<Vec<String>> {
-        if self.method == Method::Tracking {
+    async fn flushes(&mut self, source: &mut Remote) -> Result<Vec<String>> {
+        // Tracking reports a flush. Only Tandem reports a swap too, but clusters have none.
+        if self.method == Method::Tracking && (source.is_sharded() || source.dialect.is_tandem()) {
             return Ok(Vec::new());
         }
-        // If it is refused, only the verification finds a flush.
-        let replies = source.call_each(&[b"INFO", b"commandstats"]).await?;
-        let counts = replies.iter().filter_map(Value::as_str).flat_map(|info| {
-            ["cmdstat_flushall", "cmdstat_flushdb", "cmdstat_swapdb"]
-                .map(|name| info_field(info, name))
-        });
+        let mut replies = source.call_each(&[b"INFO", b"commandstats"]).await?;
+        let mut names = &SILENT_EVENTS[..1];
+        if self.method == Method::Notifications {
+            replies.extend(source.call_each(&[b"INFO", b"replication"]).await?);
+            names = &SILENT_EVENTS;
+        }
+        if errors(&replies).next().is_some() {
+            self.limitation = Some("without INFO, a flush or a swap of databases can go unnoticed");
+        }
+        let texts = replies.iter().filter_map(Value::as_str);
+        let counts = texts.flat_map(|info| names.iter().map(|name| info_field(info, name)));
         Ok(counts
             .map(|count| count.unwrap_or_default().to_owned())
             .collect())
     }
+}
+
+/// Returns the value of `notify-keyspace-events`, if it is known to cover all types.
+pub(super) async fn notification_flags(source: &mut Remote) -> Result<Option<String>> {
+    let name = "notify-keyspace-events";
+    let mut common = None;
+    for reply in source
+        .call_each(&[b"CONFIG", b"GET", name.as_bytes()])
+        .await?
+    {
+        let flags = field(&reply, name)
+            .and_then(Value::as_str)
+            .unwrap_or_default();
+        let has_types = flags.contains('A') || "g$lshzxet".chars().all(|flag| flags.contains(flag));
+        if !has_types || !flags.contains(['K', 'E']) {
+            return Ok(None);
+        }
+        common = Some(flags.to_owned());
+    }
+    Ok(common)
 }
 
 impl Subscription {
@@ -204,11 +270,8 @@ impl Subscription {
             self.pipeline.exchange(&encode_command(["PING"]), 0).await?;
         }
         let mut expiring = Vec::new();
-        let count = |changes: &Changes| {
-            changes.written.len() + changes.expired.len() + changes.touched.len()
-        };
-        let count_max = count(changes) + POLL_KEYS_MAX;
-        while count(changes) < count_max {
+        let count_max = changes.key_count() + POLL_KEYS_MAX;
+        while changes.key_count() < count_max {
             match self.pipeline.receive().await?.as_elements() {
                 Some([_, pattern, channel, payload]) => {
                     let words =

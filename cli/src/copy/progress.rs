@@ -1,5 +1,7 @@
-//! The progress of a copy: the time left on a terminal, and otherwise a line every few seconds.
+//! The messages about the copy of one database. Its progress is the time left on a terminal, and otherwise a line every
+//! few seconds.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use tandem_operator_core::view;
@@ -7,6 +9,10 @@ use tandem_operator_core::view;
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(super) struct Progress {
+    /// The beginning of each line. It names the database if there are several.
+    prefix: String,
+    /// The lines that are not repeated.
+    said: BTreeSet<String>,
     phase: &'static str,
     /// Number of keys in the current or last pass.
     key_count: usize,
@@ -18,14 +24,34 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(database: Option<u32>) -> Self {
         Self {
+            prefix: database
+                .map(|it| format!("database {it}: "))
+                .unwrap_or_default(),
+            said: BTreeSet::new(),
             phase: "",
             key_count: 0,
             bytes: 0,
             shown_at: Instant::now(),
             pass: None,
         }
+    }
+
+    pub(super) fn say(&self, line: &str) {
+        view::put(&format!("{}{line}\n", self.prefix));
+    }
+
+    pub(super) fn say_once(&mut self, line: String) {
+        if !self.said.contains(&line) {
+            self.say(&line);
+            self.said.insert(line);
+        }
+    }
+
+    /// Prints a message about a key once.
+    pub(super) fn report(&mut self, label: &str, key: &[u8], text: &str) {
+        self.say_once(format!("{label}: {}: {text}", key.escape_ascii()));
     }
 
     /// Begins a pass, with `done` of about `total` keys behind it.
@@ -49,13 +75,15 @@ impl Progress {
     /// Counts bytes, and shows the progress if that is due.
     pub(super) fn add(&mut self, bytes: usize) {
         self.bytes += bytes;
-        if let Some((pass, before)) = self.pass.as_ref().filter(|(pass, _)| pass.is_shown()) {
+        if let Some((pass, before)) = self.pass.as_ref().filter(|(pass, _)| pass.is_shown())
+            && self.prefix.is_empty()
+        {
             pass.set((self.key_count - before) as f64);
         } else if self.shown_at.elapsed() >= LINE_INTERVAL {
             self.shown_at = Instant::now();
             let mebibytes = self.bytes as f64 / f64::from(1 << 20);
-            view::put(&format!(
-                "{}: {} keys, {mebibytes:.1} MiB copied\n",
+            self.say(&format!(
+                "{}: {} keys, {mebibytes:.1} MiB copied",
                 self.phase, self.key_count
             ));
         }

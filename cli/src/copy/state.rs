@@ -8,13 +8,16 @@ use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 use tandem_local::files::atomic::{Durable, write_atomically};
 
-use crate::keyspace::remote::Scan;
+use crate::keyspace::scan::Scan;
 
 /// Progress of a copy. It is saved only after the target has acknowledged all that it describes.
 #[derive(Default, Serialize, Deserialize)]
 pub(super) struct State {
     /// Addresses and databases of the source and the target.
     pub(super) route: String,
+    /// Index of the source that is being scanned.
+    #[serde(default)]
+    pub(super) source_index: usize,
     pub(super) scan: Scan,
     /// Number of keys that the scan has returned.
     pub(super) key_count: usize,

@@ -1,6 +1,8 @@
 //! The state of a cut-over, which needs no file. The source records its successor, and the target has a
 //! [mark](MARK) while it may be overwritten. So a source that has forgotten the cut-over cannot undo later writes.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use tandem_proto::admin::{AdminCommand, CutOverCommand};
 use tandem_proto::shards::Successor;
@@ -11,6 +13,7 @@ use super::checks::{MARK, ensure_empty, ensure_related, other_databases};
 use crate::exchange::word;
 use crate::keyspace::remote::Remote;
 use crate::keyspace::router::Topology;
+use crate::keyspace::sources::Sources;
 
 pub(super) async fn call(source: &mut Remote, command: CutOverCommand) -> Result<Value> {
     source.call(&AdminCommand::CutOver(command).to_args()).await
@@ -52,10 +55,11 @@ pub(super) async fn successor(source: &mut Remote) -> Result<Option<Successor>> 
 
 /// Makes sure that the target has no keys but those of an earlier attempt. Returns whether that was completed.
 pub(super) async fn begin(
-    source: &mut Remote,
+    sources: &mut Sources,
     target: &mut Remote,
     allow_deletions: bool,
 ) -> Result<bool> {
+    let source = sources.first();
     let (id, _) = cluster_of(target)?;
     let recorded = successor(source).await?.filter(|it| it.cluster == id);
     if recorded.as_ref().is_some_and(|it| it.address.is_some()) {
@@ -66,8 +70,9 @@ pub(super) async fn begin(
     if !is_marked || recorded.is_none() {
         ensure_empty(target, "use a new cluster, unless this one has taken over").await?;
     } else if !allow_deletions {
-        ensure_related(source, target).await?;
+        ensure_related(sources, target).await?;
     }
+    let source = sources.first();
     target
         .ask(&[b"SET", MARK, source.address.as_bytes()])
         .await?;
@@ -78,7 +83,7 @@ pub(super) async fn begin(
 }
 
 pub(super) async fn ensure_one_database(source: &mut Remote) -> Result<()> {
-    let others = other_databases(source)
+    let others = other_databases(source, &BTreeSet::from([source.database]))
         .await?
         .context("the source refuses INFO; allow it")?;
     ensure!(

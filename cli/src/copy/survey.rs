@@ -1,20 +1,18 @@
 //! Finds the data and the commands of the source that applications would miss after a copy of its keys.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::process::ExitCode;
 
 use anyhow::Result;
-use tandem_node::import::usage::{SEARCH_INDEXES, key_refusal, missing_commands};
-use tandem_operator_core::instance_client::Endpoint;
-use tandem_operator_core::tools::compare::EXIT_DIFFERENT;
+use tandem_config::LIMITED_USER;
+use tandem_node::import::usage::{SEARCH_INDEXES, missing_commands};
 use tandem_operator_core::view;
 use tandem_proto::Code;
 use tandem_proto::value::Value;
 
 use super::checks::other_databases;
 use crate::exchange::{errors, field, info_field};
-use crate::keyspace::reading::{Reading, advance};
-use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Pair, Remote, Scan};
+use crate::keyspace::pika::{SeveralTypes, renamed};
+use crate::keyspace::remote::Remote;
 
 const LIST_LIBRARIES: [&str; 3] = ["FUNCTION", "LIST", "WITHCODE"];
 
@@ -33,22 +31,31 @@ enum Concern {
 struct Inventory {
     /// Whether it is another server than Tandem.
     is_foreign: bool,
-    databases: BTreeSet<String>,
+    databases: BTreeSet<u32>,
     libraries: BTreeMap<String, Option<Value>>,
     users: BTreeSet<String>,
     indexes: BTreeSet<String>,
 }
 
-/// The findings about a source.
+/// The findings about the sources.
 #[derive(Default)]
-pub(super) struct Survey(Vec<(Concern, String)>);
+pub(super) struct Survey {
+    findings: Vec<(Concern, String)>,
+    /// Whether a database has keys that the copy does not cover.
+    pub(super) has_other_databases: bool,
+}
 
 impl Survey {
-    pub(super) async fn of(source: &mut Remote, target: &mut Remote) -> Result<Self> {
+    /// Surveys the sources of a copy, which covers these of their databases.
+    pub(super) async fn of(
+        sources: &mut [Remote],
+        target: &mut Remote,
+        covered: &BTreeSet<u32>,
+    ) -> Result<Self> {
         let server = target.info("server").await?;
         let mut present = Inventory {
             is_foreign: server.is_some_and(|it| info_field(&it, "tandem_version").is_none()),
-            databases: other_databases(target).await?.unwrap_or_default(),
+            databases: other_databases(target, covered).await?.unwrap_or_default(),
             libraries: libraries(&target.call(&LIST_LIBRARIES).await?),
             users: names_in(&[target.call(&["ACL", "USERS"]).await?]),
             indexes: BTreeSet::new(),
@@ -56,23 +63,66 @@ impl Survey {
         if present.is_foreign {
             present.indexes = names_in(&target.call_each(&[b"FT._LIST"]).await?);
         }
-        Self::against(source, &present).await
+        Self::against(sources, &present, covered).await
     }
 
-    async fn against(source: &mut Remote, present: &Inventory) -> Result<Self> {
+    /// Surveys sources that are going to be copied into an empty Tandem.
+    pub(super) async fn before_copy(sources: &mut [Remote]) -> Result<Self> {
+        let covered = sources.iter().map(|it| it.database).collect();
+        Self::against(sources, &Inventory::default(), &covered).await
+    }
+
+    async fn against(
+        sources: &mut [Remote],
+        present: &Inventory,
+        covered: &BTreeSet<u32>,
+    ) -> Result<Self> {
         let mut survey = Self::default();
-        survey.check_databases(source, present).await?;
-        survey.check_functions(source, present).await?;
-        survey.check_users(source, present).await?;
-        survey.check_indexes(source, present).await?;
+        for source in sources.iter_mut() {
+            survey.check_databases(source, present, covered).await?;
+            survey.check_functions(source, present).await?;
+            survey.check_users(source, present).await?;
+            survey.check_indexes(source, present).await?;
+        }
         if !present.is_foreign {
-            survey.check_commands(source).await?;
+            survey.check_commands(sources).await?;
         }
         Ok(survey)
     }
 
+    /// Adds what has become of the names with several types that have been read from a Pika.
+    pub(super) fn add_shared_names(&mut self, source: &Remote) {
+        let rule = source.dialect.pika().map(|it| it.several_types);
+        for (name, kinds) in &source.extras.shared {
+            for kind in kinds {
+                let fate = match rule {
+                    Some(SeveralTypes::KeepFirst) => "is left out".to_owned(),
+                    Some(SeveralTypes::Rename) => {
+                        format!(
+                            "becomes {}, without an expiry time",
+                            renamed(name, *kind).escape_ascii()
+                        )
+                    }
+                    Some(SeveralTypes::Refuse) | None => continue,
+                };
+                let name = name.escape_ascii();
+                let database = source.database;
+                let text = format!(
+                    "the {} at {name} in database {database} {fate}",
+                    kind.name()
+                );
+                self.findings.push((Concern::Unknown, text));
+            }
+        }
+    }
+
+    /// Whether the target cannot do something that a source does.
+    pub(super) fn has_unsupported(&self) -> bool {
+        self.has(Concern::Unsupported)
+    }
+
     pub(super) fn print(&self) {
-        for (concern, text) in &self.0 {
+        for (concern, text) in &self.findings {
             let label = match concern {
                 Concern::Unknown | Concern::Pending => "note",
                 Concern::Unsupported => "warning",
@@ -82,35 +132,43 @@ impl Survey {
     }
 
     /// Prints the last words of a copy whose keys are equal.
-    pub(super) fn conclude(&self, key_count: usize) {
-        let advice = if self.0.is_empty() {
+    pub(super) fn conclude(&self, key_count: Option<u64>) {
+        let advice = if self.findings.is_empty() {
             "Clients can move now."
         } else if self.has(Concern::Pending) || self.has(Concern::Unsupported) {
             "Resolve the following before you move the clients."
         } else {
             "Clients can move now, unless a note below applies."
         };
-        view::put(&format!(
-            "verified: all {key_count} keys are equal. {advice}\n"
-        ));
+        let count = key_count.map(|it| format!(" {it}")).unwrap_or_default();
+        view::put(&format!("verified: all{count} keys are equal. {advice}\n"));
         self.print();
     }
 
     fn add(&mut self, concern: Concern, text: impl Into<String>) {
-        self.0.push((concern, text.into()));
+        let finding = (concern, text.into());
+        if !self.findings.contains(&finding) {
+            self.findings.push(finding);
+        }
     }
 
     fn has(&self, wanted: Concern) -> bool {
-        self.0.iter().any(|(concern, _)| *concern == wanted)
+        self.findings.iter().any(|(concern, _)| *concern == wanted)
     }
 
-    async fn check_databases(&mut self, source: &mut Remote, present: &Inventory) -> Result<()> {
-        let Some(others) = other_databases(source).await? else {
+    async fn check_databases(
+        &mut self,
+        source: &mut Remote,
+        present: &Inventory,
+        covered: &BTreeSet<u32>,
+    ) -> Result<()> {
+        let Some(others) = other_databases(source, covered).await? else {
             let text =
                 "the source refuses INFO, so it is unknown whether other databases have keys too";
             self.add(Concern::Unknown, text);
             return Ok(());
         };
+        self.has_other_databases |= !others.is_empty();
         for number in others {
             if present.databases.contains(&number) {
                 let text = format!(
@@ -118,17 +176,11 @@ impl Survey {
                 );
                 self.add(Concern::Unknown, text);
             } else {
-                let text =
-                    format!("database {number} has keys too; copy it with --database {number}");
+                let text = format!(
+                    "database {number} has keys too; copy it with --database {number}, or use --all-databases"
+                );
                 self.add(Concern::Pending, text);
             }
-        }
-        let server = source.info("server").await?.unwrap_or_default();
-        if info_field(&server, "pika_version").is_some() {
-            // Pika's `INFO keyspace` shows the counts of its last scan, if there was one.
-            let text = "with Pika, the copy cannot detect other databases, HyperLogLogs, or names that have several \
-                        types; see docs/migrate/pika.md";
-            self.add(Concern::Unknown, text);
         }
         Ok(())
     }
@@ -155,6 +207,9 @@ impl Survey {
     async fn check_users(&mut self, source: &mut Remote, present: &Inventory) -> Result<()> {
         let mut users = names_in(&[source.call(&["ACL", "USERS"]).await?]);
         users.remove("default");
+        if source.dialect.pika().is_some() {
+            users.remove(LIMITED_USER);
+        }
         if let Some(names) = list_missing(&users, &present.users) {
             let text =
                 format!("users are not copied; create those that applications need: {names}");
@@ -182,8 +237,11 @@ impl Survey {
         Ok(())
     }
 
-    async fn check_commands(&mut self, source: &mut Remote) -> Result<()> {
-        let replies = source.call_each(&[b"INFO", b"commandstats"]).await?;
+    async fn check_commands(&mut self, sources: &mut [Remote]) -> Result<()> {
+        let mut replies = Vec::new();
+        for source in sources {
+            replies.extend(source.call_each(&[b"INFO", b"commandstats"]).await?);
+        }
         if let Some(text) = missing_commands(replies.iter().filter_map(Value::as_str)) {
             self.add(Concern::Unsupported, text);
         } else if errors(&replies).next().is_some() {
@@ -192,55 +250,6 @@ impl Survey {
         }
         Ok(())
     }
-}
-
-/// Runs `tandem copy --check`, which reads only the source.
-pub(super) async fn check(pair: Pair) -> Result<ExitCode> {
-    let [_, (endpoint, database)] = pair.resolve()?;
-    let mut source = open(&endpoint, database).await?;
-    let survey = Survey::against(&mut source, &Inventory::default()).await?;
-    survey.print();
-    let mut unsupported = check_keys(&mut source).await?;
-    for number in other_databases(&mut source).await?.unwrap_or_default() {
-        unsupported += check_keys(&mut open(&endpoint, number.parse()?).await?).await?;
-    }
-    if unsupported > 0 || survey.has(Concern::Unsupported) {
-        return Ok(EXIT_DIFFERENT.into());
-    }
-    Ok(view::exit_code())
-}
-
-async fn open(source: &Endpoint, database: u32) -> Result<Remote> {
-    let connection = source.connect(OTHER_PASSWORD_VARIABLE).await?;
-    Remote::open(connection, (source, OTHER_PASSWORD_VARIABLE), database).await
-}
-
-/// Names the keys of one database that cannot be copied, and returns their number.
-async fn check_keys(source: &mut Remote) -> Result<u64> {
-    let mut scan = Scan::default();
-    let mut key_count = 0;
-    let mut unsupported = 0;
-    while let Some(keys) = scan.next(source).await? {
-        key_count += keys.len();
-        let mut readings: Vec<_> = keys.iter().map(|key| Reading::new(key)).collect();
-        // The first step reads only the type and the expiry.
-        advance(source, &mut readings).await?;
-        for reading in readings {
-            let key = reading.key;
-            let failure = reading
-                .failure
-                .map(|it| format!("{}: {it}", key.escape_ascii()));
-            if let Some(text) = key_refusal(key).or(failure) {
-                unsupported += 1;
-                view::put(&format!("unsupported: {text}\n"));
-            }
-        }
-    }
-    view::put(&format!(
-        "checked the types of {key_count} keys in database {}: {unsupported} cannot be copied\n",
-        source.database
-    ));
-    Ok(unsupported)
 }
 
 fn is_forbidden(reply: &Value) -> bool {

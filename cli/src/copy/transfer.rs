@@ -5,12 +5,15 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use tandem_merge::Kind;
 
 use crate::exchange::{Bytes, Request};
+use crate::keyspace::dialect::Dialect;
 use crate::keyspace::late::LateSupport;
 use crate::keyspace::part::Part;
-use crate::keyspace::reading::{Reading, advance};
+use crate::keyspace::pika::Pika;
+use crate::keyspace::reading::{Purpose, Reading, advance};
 use crate::keyspace::remote::Remote;
 
 /// Size up to which the parts of a key are held back for one transaction.
@@ -42,7 +45,7 @@ pub(super) enum Mode {
 
 impl Mode {
     fn begin(self, key: &[u8]) -> Reading<'_> {
-        let mut reading = Reading::new(key);
+        let mut reading = Reading::new(key, Purpose::Copy);
         if self == Self::Followed {
             reading.prefix = FOLLOWED_PREFIX;
         }
@@ -110,8 +113,13 @@ async fn copy_batch(
             if target.dialect.late != LateSupport::Ranges {
                 reading.late.clear();
             }
+            if let Some(pika) = target.dialect.pika()
+                && let Err(error) = check_for_pika(reading, pika)
+            {
+                reading.fail(error.to_string());
+            }
             let before = request.count;
-            bytes += write(reading, stage, &mut request);
+            bytes += write(reading, stage, target.dialect, &mut request);
             counts.push(request.count - before);
         }
         let replies = target.send(&request).await?;
@@ -131,14 +139,39 @@ async fn copy_batch(
     Ok(())
 }
 
+/// Fails for a key that Pika would accept, and then lose or change.
+fn check_for_pika(reading: &Reading<'_>, pika: Pika) -> Result<()> {
+    let Some(kind) = reading.kind else {
+        return Ok(());
+    };
+    if let Some(time) = reading.expires_at_ms {
+        ensure!(
+            kind != Kind::Stream,
+            "Pika cannot expire a stream; remove its expiry time"
+        );
+        ensure!(
+            pika.has_strict_types() || time / 1000 < i32::MAX.into(),
+            "Pika 3 has no expiry times after January 2038; set an earlier one"
+        );
+    }
+    pika.check_name(reading.key)
+}
+
 /// Appends the commands for the parts that are due, and returns their size.
-fn write(reading: &mut Reading<'_>, stage: &mut Stage, request: &mut Request) -> usize {
+fn write(
+    reading: &mut Reading<'_>,
+    stage: &mut Stage,
+    target: Dialect,
+    request: &mut Request,
+) -> usize {
     let (key, bytes) = (reading.key, reading.parts.iter().map(Part::size).sum());
     let is_small = *stage == Stage::Held && bytes <= HELD_BYTES_MAX;
     if *stage == Stage::Written || reading.failure.is_some() || (is_small && !reading.has_ended()) {
         return 0;
     }
-    if is_small {
+    // Not every Pika has transactions.
+    let is_atomic = is_small && target.pika().is_none();
+    if is_atomic {
         request.push(&[b"MULTI"]);
     }
     if *stage == Stage::Held {
@@ -146,18 +179,24 @@ fn write(reading: &mut Reading<'_>, stage: &mut Stage, request: &mut Request) ->
         *stage = Stage::Appending;
     }
     for part in reading.parts.drain(..) {
-        part.write(key, request);
+        part.write(key, target, request);
     }
     if reading.has_ended() {
         for late in &reading.late {
             late.write(key, request);
         }
-        if let Some(time) = reading.expires_at_ms {
-            request.push(&[b"PEXPIREAT", key, time.to_string().as_bytes()]);
+        match reading.expires_at_ms {
+            // The `PEXPIREAT` of Pika 4.0.1 cuts the time to 32 bits, and so removes the key.
+            Some(time) if target.pika().is_some() => {
+                let seconds = time.cast_unsigned().div_ceil(1000);
+                request.push(&[b"EXPIREAT", key, seconds.to_string().as_bytes()]);
+            }
+            Some(time) => request.push(&[b"PEXPIREAT", key, time.to_string().as_bytes()]),
+            None => {}
         }
         *stage = Stage::Written;
     }
-    if is_small {
+    if is_atomic {
         request.push(&[b"EXEC"]);
     }
     bytes

@@ -1,13 +1,17 @@
 //! Finds the keys whose type, value or expiry time differs between two servers.
 
-use anyhow::{Result, bail};
+use std::collections::BTreeSet;
+
+use anyhow::Result;
 use tandem_execute::is_same_json;
 use tandem_merge::Kind;
 
-use super::late::LateEntries;
-use super::part::Digest;
-use super::reading::{Reading, advance, now_ms};
-use super::remote::{Remote, Scan};
+use super::hyperloglog::NOT_CONVERTED;
+use super::reading::{Purpose, now_ms};
+use super::remote::Remote;
+use super::scan::{HIDDEN, Scan};
+use super::sources::{CONTESTED, Sources};
+use super::summary::{Summary, summaries};
 use crate::exchange::{Bytes, Request};
 
 /// Allowance for clocks that differ, and for expiry times that are estimated.
@@ -21,7 +25,11 @@ pub(crate) enum Difference {
     PendingIds,
     /// Streams differ in the entries that a group has read beyond its first late one.
     LateEntries,
+    /// The strings are equal, but only one of the servers can use this one as a HyperLogLog.
+    HyperLogLog,
     Unreadable(String),
+    /// A server lists the key, but reads it as missing. Only a [`Walk`] finds that.
+    Hidden,
 }
 
 impl Difference {
@@ -34,84 +42,160 @@ impl Difference {
             Self::Different => format!("different: {key}\n"),
             Self::PendingIds => format!("different: {key}: pending ids of deleted entries\n"),
             Self::LateEntries => format!("different: {key}: entries that a group has read\n"),
+            Self::HyperLogLog => format!("different: {key}: {NOT_CONVERTED}\n"),
+            Self::Hidden => format!("not compared: {key}: {HIDDEN}\n"),
             Self::Unreadable(reason) => format!("not compared: {key}: {reason}\n"),
         }
     }
 }
 
-/// A pass over all keys of the other server, and then over those that only this one has.
+/// Result of comparing some keys.
+#[derive(Default)]
+pub(crate) struct Findings {
+    pub(crate) differences: Vec<(Bytes, Difference)>,
+    /// The streams, documents and filters among the keys, whose changes a server may not report.
+    pub(crate) special: Vec<(Bytes, Kind)>,
+    /// Number of hashes with fields that expire.
+    pub(crate) expiring_hashes: usize,
+    /// The keys that the other side reads as missing.
+    absent: Vec<Bytes>,
+}
+
+/// A pass over all keys of the other servers, and then over those that only this one has.
 #[derive(Default)]
 pub(crate) struct Walk {
-    there: Scan,
-    here: Scan,
+    /// Index of the other server that is being scanned. This server follows the last one.
+    index: usize,
+    scan: Scan,
     pub(crate) key_count: usize,
 }
 
 impl Walk {
-    /// Compares the next keys that are not known to be equal, and returns those that differ; `None` at the end.
+    /// Compares the next keys that are not known to be equal. Returns `None` at the end.
     pub(crate) async fn next(
         &mut self,
         here: &mut Remote,
-        there: &mut Remote,
+        there: &mut Sources,
         is_equal: impl Fn(&[u8]) -> bool,
-    ) -> Result<Option<Vec<(Bytes, Difference)>>> {
-        let mut keys = if let Some(keys) = self.there.next(there).await? {
-            keys
-        } else if let Some(keys) = self.here.next(here).await? {
-            missing(there, keys).await?
-        } else {
-            return Ok(None);
+    ) -> Result<Option<Findings>> {
+        let is_here = self.index == there.all().len();
+        let scanned = there.all().get_mut(self.index).unwrap_or(here);
+        let mut keys = match self.scan.next(scanned).await? {
+            Some(keys) if is_here => there.missing(keys).await?,
+            Some(keys) => keys,
+            None if is_here => return Ok(None),
+            None => {
+                self.index += 1;
+                self.scan = Scan::default();
+                Vec::new()
+            }
         };
         self.key_count += keys.len();
         keys.retain(|key| !is_equal(key));
-        // The second look clears keys that were read while they expired, or while their table was resized.
-        let suspects = differences(here, there, &keys).await?;
-        let suspects: Vec<_> = suspects.into_iter().map(|(key, _)| key).collect();
-        Ok(Some(differences(here, there, &suspects).await?))
+        let mut findings = compare_twice(here, there, &keys, Purpose::Comparison).await?;
+        let scanned = there.all().get_mut(self.index).unwrap_or(here);
+        let absent = std::mem::take(&mut findings.absent);
+        let hidden = BTreeSet::from_iter(self.scan.hidden(scanned, absent).await?);
+        let differences = &mut findings.differences;
+        differences.retain(|(key, _)| !hidden.contains(key));
+        differences.extend(hidden.into_iter().map(|key| (key, Difference::Hidden)));
+        Ok(Some(findings))
     }
 }
 
-async fn missing(remote: &mut Remote, keys: Vec<Bytes>) -> Result<Vec<Bytes>> {
-    let mut request = Request::default();
-    for key in &keys {
-        request.push(&[b"EXISTS", key]);
-    }
-    let replies = remote.send(&request).await?;
-    if let Some(refusal) = remote.refusal(&replies)? {
-        bail!(refusal);
-    }
-    let pairs = keys.into_iter().zip(replies);
-    Ok(pairs
-        .filter_map(|(key, reply)| (reply.as_integer() == Some(0)).then_some(key))
-        .collect())
+/// Like [`compare`], with a second look at the keys that differ. It clears those that were read while they expired, or
+/// while their table was resized.
+pub(crate) async fn compare_twice(
+    here: &mut Remote,
+    there: &mut Sources,
+    keys: &[Bytes],
+    purpose: Purpose,
+) -> Result<Findings> {
+    let mut findings = compare(here, there, keys, purpose).await?;
+    let suspects: Vec<_> = findings.differences.drain(..).map(|(key, _)| key).collect();
+    findings.differences = compare(here, there, &suspects, purpose).await?.differences;
+    Ok(findings)
 }
 
-/// Reads keys on both servers, and returns those that differ.
-pub(crate) async fn differences(
+/// Reads keys on both sides.
+pub(crate) async fn compare(
+    here: &mut Remote,
+    there: &mut Sources,
+    keys: &[Bytes],
+    purpose: Purpose,
+) -> Result<Findings> {
+    let mut findings = Findings::default();
+    let located = there.locate(keys).await?;
+    for key in located.contested {
+        let how = Difference::Unreadable(CONTESTED.to_owned());
+        findings.differences.push((key, how));
+    }
+    for (there, keys) in there.all().iter_mut().zip(located.groups) {
+        for keys in keys.chunks(there.pace.keys()) {
+            compare_batch(here, there, keys, purpose, &mut findings).await?;
+        }
+    }
+    Ok(findings)
+}
+
+async fn compare_batch(
     here: &mut Remote,
     there: &mut Remote,
     keys: &[Bytes],
-) -> Result<Vec<(Bytes, Difference)>> {
+    purpose: Purpose,
+    findings: &mut Findings,
+) -> Result<()> {
     let is_exact = here.dialect.has_expiry_time && there.dialect.has_expiry_time;
     let tolerance_ms = if is_exact { 0 } else { EXPIRY_TOLERANCE_MS };
-    let mut found = Vec::new();
-    for keys in keys.chunks(there.pace.keys()) {
-        let (ours, theirs) = tokio::try_join!(summaries(here, keys), summaries(there, keys))?;
-        let mut documents = Vec::new();
-        for ((key, ours), theirs) in keys.iter().zip(ours).zip(theirs) {
-            let difference = match (ours, theirs) {
-                (Err(reason), _) | (_, Err(reason)) => Some(Difference::Unreadable(reason)),
-                (Ok(ours), Ok(theirs)) if ours.differs_only_in_json(&theirs, tolerance_ms) => {
-                    documents.push((key.as_slice(), ours.bytes.max(theirs.bytes)));
-                    None
-                }
-                (Ok(ours), Ok(theirs)) => ours.difference(&theirs, tolerance_ms, now_ms()),
-            };
-            found.extend(difference.map(|how| (key.clone(), how)));
+    let (ours, theirs) = tokio::try_join!(
+        summaries(here, keys, purpose),
+        summaries(there, keys, purpose)
+    )?;
+    let mut documents = Vec::new();
+    for ((key, ours), theirs) in keys.iter().zip(ours).zip(theirs) {
+        let (mut ours, theirs) = match (ours, theirs) {
+            (Ok(ours), Ok(theirs)) => (ours, theirs),
+            (_, Err(reason)) | (Err(reason), _) => {
+                let how = Difference::Unreadable(reason);
+                findings.differences.push((key.clone(), how));
+                continue;
+            }
+        };
+        match theirs.kind {
+            None => findings.absent.push(key.clone()),
+            Some(kind @ (Kind::Stream | Kind::Json | Kind::Bloom)) => {
+                findings.special.push((key.clone(), kind));
+            }
+            Some(Kind::Hash) if theirs.has_expiring_fields => findings.expiring_hashes += 1,
+            Some(_) => {}
         }
-        found.extend(different_documents(here, there, &documents).await?);
+        if theirs.kind == Some(Kind::Hash) && there.dialect.has_field_expiry {
+            // The length can include fields that have expired.
+            ours.length = theirs.length;
+        }
+        if differ_only_in_json(&ours, &theirs, tolerance_ms) {
+            documents.push((key.as_slice(), ours.bytes.max(theirs.bytes)));
+        } else if let Some(how) = difference(&ours, &theirs, tolerance_ms, now_ms()) {
+            findings.differences.push((key.clone(), how));
+        } else if let Some(pika) = only_pika(here, there)
+            && theirs.shape.is_hyperloglog(pika, key).await?
+        {
+            let how = Difference::HyperLogLog;
+            findings.differences.push((key.clone(), how));
+        }
     }
-    Ok(found)
+    let different = different_documents(here, there, &documents).await?;
+    findings.differences.extend(different);
+    Ok(())
+}
+
+/// Returns the Pika, if exactly one of the servers is one.
+fn only_pika<'r>(here: &'r mut Remote, there: &'r mut Remote) -> Option<&'r mut Remote> {
+    match (here.dialect.pika(), there.dialect.pika()) {
+        (Some(_), None) => Some(here),
+        (None, Some(_)) => Some(there),
+        _ => None,
+    }
 }
 
 /// Reads documents, given with their sizes, side by side. A digest cannot allow for floats that Redis has rounded.
@@ -141,70 +225,38 @@ async fn different_documents(
     Ok(found)
 }
 
-struct Summary {
-    kind: Option<Kind>,
-    digest: u128,
-    /// Size of the replies.
-    bytes: usize,
-    omitted: Option<u128>,
-    late: Vec<LateEntries>,
-    /// `i64::MAX` for a key that does not expire.
-    expires_at_ms: i64,
+fn expire_together(here: &Summary, there: &Summary, tolerance_ms: i64) -> bool {
+    (here.expires_at_ms - there.expires_at_ms).abs() <= tolerance_ms
 }
 
-impl Summary {
-    fn expires_with(&self, there: &Self, tolerance_ms: i64) -> bool {
-        (self.expires_at_ms - there.expires_at_ms).abs() <= tolerance_ms
-    }
+fn differ_only_in_json(here: &Summary, there: &Summary, tolerance_ms: i64) -> bool {
+    [here.kind, there.kind] == [Some(Kind::Json); 2]
+        && here.digest != there.digest
+        && expire_together(here, there, tolerance_ms)
+}
 
-    fn differs_only_in_json(&self, there: &Self, tolerance_ms: i64) -> bool {
-        [self.kind, there.kind] == [Some(Kind::Json); 2]
-            && self.digest != there.digest
-            && self.expires_with(there, tolerance_ms)
-    }
-
-    fn difference(&self, there: &Self, tolerance_ms: i64, now_ms: i64) -> Option<Difference> {
-        let is_lasting = |one: &Self| one.expires_at_ms > now_ms + EXPIRY_TOLERANCE_MS;
-        match (self.kind, there.kind) {
-            (None, None) => None,
-            (None, _) => is_lasting(there).then_some(Difference::OnlyThere),
-            (_, None) => is_lasting(self).then_some(Difference::OnlyHere),
-            _ => {
-                let is_equal = (self.kind, self.digest) == (there.kind, there.digest)
-                    && self.expires_with(there, tolerance_ms);
-                if is_equal && self.late != there.late {
-                    Some(Difference::LateEntries)
-                } else if is_equal {
-                    (self.omitted != there.omitted).then_some(Difference::PendingIds)
-                } else {
-                    Some(Difference::Different)
-                }
+fn difference(
+    here: &Summary,
+    there: &Summary,
+    tolerance_ms: i64,
+    now_ms: i64,
+) -> Option<Difference> {
+    let is_lasting = |one: &Summary| one.expires_at_ms > now_ms + EXPIRY_TOLERANCE_MS;
+    match (here.kind, there.kind) {
+        (None, None) => None,
+        (None, _) => is_lasting(there).then_some(Difference::OnlyThere),
+        (_, None) => is_lasting(here).then_some(Difference::OnlyHere),
+        _ => {
+            let is_equal = (here.kind, here.digest) == (there.kind, there.digest)
+                && here.length == there.length
+                && expire_together(here, there, tolerance_ms);
+            if is_equal && here.late != there.late {
+                Some(Difference::LateEntries)
+            } else if is_equal {
+                (here.omitted != there.omitted).then_some(Difference::PendingIds)
+            } else {
+                Some(Difference::Different)
             }
         }
     }
-}
-
-/// Returns the summary of each key, or the reason why it cannot be read.
-async fn summaries(remote: &mut Remote, keys: &[Bytes]) -> Result<Vec<Result<Summary, String>>> {
-    let mut readings: Vec<_> = keys.iter().map(|key| Reading::new(key)).collect();
-    let mut digests: Vec<_> = keys.iter().map(|_| Digest::default()).collect();
-    while advance(remote, &mut readings).await? {
-        for (reading, digest) in readings.iter_mut().zip(&mut digests) {
-            for part in reading.parts.drain(..) {
-                digest.add(&part);
-            }
-        }
-    }
-    let summaries = readings.into_iter().zip(digests).map(|(reading, digest)| {
-        let summary = Summary {
-            kind: reading.kind,
-            digest: digest.finish(),
-            bytes: reading.bytes,
-            omitted: reading.omitted.map(Digest::finish),
-            late: reading.late,
-            expires_at_ms: reading.expires_at_ms.unwrap_or(i64::MAX),
-        };
-        reading.failure.map_or(Ok(summary), Err)
-    });
-    Ok(summaries.collect())
 }

@@ -18,7 +18,7 @@ const MIGRATION_POLL: Duration = Duration::from_secs(1);
 /// Position in the keys of a cluster. It scans one master after the other, and begins again at the end if a slot has
 /// moved or a master was replaced meanwhile. While a slot is migrating, it cannot end: keys may have gone to a master
 /// that it has passed, or that has no slot yet.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct NodeScan {
     /// Index of the master.
     master: usize,

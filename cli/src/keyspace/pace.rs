@@ -8,6 +8,7 @@ use crate::exchange::BATCH_KEYS;
 /// Delay below which requests stay small, because large ones hold up the other clients of a server.
 const NEAR: Duration = Duration::from_millis(10);
 const FACTOR_MAX: usize = 128;
+const PIKA_FACTOR_MAX: usize = 8;
 /// The factor for sizes in bytes is lower, because it decides how much memory a copy needs.
 const BYTES_FACTOR_MAX: usize = 8;
 
@@ -21,6 +22,11 @@ impl Pace {
             return Self(1);
         }
         Self((2 * round_trip.as_millis()).min(FACTOR_MAX as u128) as usize)
+    }
+
+    /// Keeps the number of collections that are read at the same time below the 5,000 cursors that Pika remembers.
+    pub(super) fn for_pika(self) -> Self {
+        Self(self.0.min(PIKA_FACTOR_MAX))
     }
 
     /// Returns the number of keys that are read at the same time.

@@ -5,6 +5,7 @@ use sha2::{Digest as _, Sha256};
 use tandem_execute::KeyCommand;
 use tandem_merge::Kind;
 
+use super::dialect::Dialect;
 use crate::exchange::{Bytes, Request};
 
 /// Size that a part should have.
@@ -44,7 +45,7 @@ impl Part {
     }
 
     /// Appends the commands that add this part to `key`.
-    pub(crate) fn write(&self, key: &[u8], request: &mut Request) {
+    pub(crate) fn write(&self, key: &[u8], target: Dialect, request: &mut Request) {
         let (name, width, words) = match self {
             Self::Text(bytes) => return request.push(&[b"APPEND", key, bytes]),
             Self::Document { text, .. } => return request.push(&[b"JSON.SET", key, b"$", text]),
@@ -58,6 +59,12 @@ impl Part {
             }
             Self::Command(command) => return request.push(&command.words(key)),
             Self::Items(words) => (KeyCommand::adding(Kind::List), 1, words),
+            // The `HSET` of Pika takes one field.
+            Self::Elements { command, width }
+                if command.name == "HSET" && target.pika().is_some() =>
+            {
+                ("HMSET", *width, &command.content)
+            }
             Self::Elements { command, width } => (command.name, *width, &command.content),
         };
         // The size of a part is only estimated, and that of a command is limited.

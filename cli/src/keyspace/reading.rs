@@ -3,16 +3,18 @@
 //!
 //! A key that changes between its steps may yield a value that it never had. The caller has to read it again.
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use tandem_execute::{KeyCommand, normalized_json};
 use tandem_merge::Kind;
 use tandem_proto::number::{parse_f64, shortest};
 use tandem_proto::value::Value;
 
+use super::dialect::Dialect;
 use super::late::LateEntries;
 use super::pace::Pace;
 use super::part::{Digest, PART_BYTES, Part};
-use super::remote::{Dialect, Remote};
+use super::pika::{Head, Pika};
+use super::remote::Remote;
 use super::stream;
 use crate::exchange::{Bytes, Request, list, page, size, word, words};
 
@@ -24,6 +26,10 @@ const FIRST_COUNT: usize = 16;
 enum Step {
     /// Type and expiry time.
     Head,
+    /// Finds out whether a stream has entries. Pika 4 reports the type of one that is deleted.
+    Presence,
+    /// The server's count of the elements, by this command.
+    Length(&'static [u8]),
     Text {
         offset: usize,
         length: usize,
@@ -43,9 +49,32 @@ enum Step {
     Chunk(i64),
 }
 
+impl Step {
+    /// Whether its replies have a part of the value, and so can be large.
+    fn has_content(&self) -> bool {
+        !matches!(self, Self::Head | Self::Presence | Self::Length(_))
+    }
+}
+
+/// What a reading is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Copy,
+    /// Also asks for the number of elements, which reveals a scan that leaves some out.
+    Comparison,
+    /// Like `Comparison`, but skips the entries of a stream.
+    ComparisonOfGroups,
+}
+
 /// A key that is being read.
 pub(crate) struct Reading<'k> {
     pub(crate) key: &'k [u8],
+    /// The name of its value on the server. It differs from `key` for a renamed value of Pika.
+    name: &'k [u8],
+    purpose: Purpose,
+    /// The server's count of the elements, if it was asked for.
+    pub(crate) length: Option<i64>,
+    pub(crate) has_expiring_fields: bool,
     /// `None` if the key is missing.
     pub(crate) kind: Option<Kind>,
     pub(crate) expires_at_ms: Option<i64>,
@@ -77,7 +106,7 @@ pub(crate) async fn advance(remote: &mut Remote, readings: &mut [Reading<'_>]) -
         if expected < remote.pace.round_bytes()
             && let Some(step) = reading.steps.pop()
         {
-            if !matches!(step, Step::Head) {
+            if step.has_content() {
                 expected += reading.part_bytes.unwrap_or(first_part_bytes);
             }
             let before = request.count;
@@ -86,17 +115,23 @@ pub(crate) async fn advance(remote: &mut Remote, readings: &mut [Reading<'_>]) -
             asked.push((reading, step, request.count - before));
         }
     }
-    let mut replies = remote.send(&request).await?.into_iter();
+    let mut replies = remote.read(&request).await?.into_iter();
     let mut largest_first = None;
     for (reading, step, count) in asked {
         let replies: Vec<_> = replies.by_ref().take(count).collect();
-        if let Some(refusal) = remote.refusal(&replies)? {
+        let refusal = remote.refusal(&replies)?;
+        if let (Step::Head, Some(pika)) = (&step, remote.dialect.pika()) {
+            let head = pika.head(reading.key, &replies, &mut remote.extras, now_ms());
+            reading.accept_head(head, remote.dialect);
+            continue;
+        }
+        if let Some(refusal) = refusal {
             reading.fail(refusal);
             continue;
         }
         let bytes: usize = replies.iter().map(size).sum();
         reading.bytes += bytes;
-        if reading.part_bytes.is_none() && !matches!(step, Step::Head) {
+        if reading.part_bytes.is_none() && step.has_content() {
             largest_first = largest_first.max(Some(bytes));
         }
         if let Err(error) = reading.accept(step, replies, bytes, remote.dialect, remote.pace) {
@@ -109,10 +144,32 @@ pub(crate) async fn advance(remote: &mut Remote, readings: &mut [Reading<'_>]) -
     Ok(request.count > 0)
 }
 
+/// Reads only the types and expiry times of keys.
+pub(crate) async fn heads<'k>(remote: &mut Remote, keys: &'k [Bytes]) -> Result<Vec<Reading<'k>>> {
+    let begin = |key: &'k Bytes| Reading::new(key, Purpose::Copy);
+    let mut readings: Vec<_> = keys.iter().map(begin).collect();
+    advance(remote, &mut readings).await?;
+    for reading in &mut readings {
+        reading.steps.retain(|step| matches!(step, Step::Presence));
+    }
+    advance(remote, &mut readings).await?;
+    Ok(readings)
+}
+
+/// Returns for each key whether reading it finds a value, or fails.
+pub(super) async fn are_readable(remote: &mut Remote, keys: &[Bytes]) -> Result<Vec<bool>> {
+    let readings = heads(remote, keys).await?;
+    Ok(readings.iter().map(|it| !it.is_missing()).collect())
+}
+
 impl<'k> Reading<'k> {
-    pub(crate) fn new(key: &'k [u8]) -> Self {
+    pub(crate) fn new(key: &'k [u8], purpose: Purpose) -> Self {
         Self {
             key,
+            name: key,
+            purpose,
+            length: None,
+            has_expiring_fields: false,
             kind: None,
             expires_at_ms: None,
             parts: Vec::new(),
@@ -131,6 +188,10 @@ impl<'k> Reading<'k> {
         self.steps.is_empty()
     }
 
+    pub(crate) fn is_missing(&self) -> bool {
+        self.kind.is_none() && self.failure.is_none()
+    }
+
     pub(crate) fn abandon(&mut self) {
         self.steps.clear();
         self.parts.clear();
@@ -142,8 +203,11 @@ impl<'k> Reading<'k> {
     }
 
     fn request(&self, step: &Step, dialect: Dialect, request: &mut Request) {
-        let (key, text) = (self.key, |number: usize| number.to_string().into_bytes());
+        let (key, text) = (self.name, |number: usize| number.to_string().into_bytes());
         match step {
+            Step::Head if let Some(pika) = dialect.pika() => pika.ask_head(key, request),
+            Step::Presence => request.push(&[b"XLEN", key]),
+            Step::Length(command) => request.push(&[command, key]),
             Step::Head => {
                 request.push(&[b"TYPE", key]);
                 request.push(&[
@@ -225,6 +289,12 @@ impl<'k> Reading<'k> {
                 }
                 self.parts.push(Part::Text(text));
             }
+            Step::Presence if reply()?.as_integer() == Some(0) => {
+                self.kind = None;
+                self.abandon();
+            }
+            Step::Presence => {}
+            Step::Length(_) => self.length = reply()?.as_integer(),
             Step::Bitmap => self.parts.push(Part::Text(text(reply()?)?)),
             Step::Items { index } => {
                 let items = words(reply()?)?;
@@ -235,13 +305,14 @@ impl<'k> Reading<'k> {
                 }
                 self.parts.push(Part::Items(items));
             }
-            Step::Elements { .. } => self.accept_elements(reply()?, count, dialect)?,
+            Step::Elements { cursor } => self.accept_elements(reply()?, &cursor, count, dialect)?,
             Step::FieldExpiry(fields) => {
                 for (field, time) in fields.into_iter().zip(list(reply()?)?) {
                     // A field that has expired since it was read, and has -2, gets a time in the past.
                     if let Some(time) = time.as_integer().filter(|time| *time != -1) {
                         let command = KeyCommand::expire_field(&field, time.max(1).cast_unsigned());
                         self.parts.push(Part::Command(command));
+                        self.has_expiring_fields = true;
                     }
                 }
             }
@@ -261,6 +332,20 @@ impl<'k> Reading<'k> {
         Ok(())
     }
 
+    fn accept_head(&mut self, head: Result<Option<Head<'k>>>, dialect: Dialect) {
+        let begun = head.and_then(|head| {
+            let Some(head) = head else {
+                return Ok(());
+            };
+            self.name = head.name;
+            self.expires_at_ms = head.expires_at_ms;
+            self.begin(head.kind.name().as_bytes(), dialect)
+        });
+        if let Err(error) = begun {
+            self.fail(error.to_string());
+        }
+    }
+
     fn begin(&mut self, type_name: &[u8], dialect: Dialect) -> Result<()> {
         let elements = Step::Elements { cursor: "0".into() };
         let (kind, step) = match type_name {
@@ -277,12 +362,15 @@ impl<'k> Reading<'k> {
             b"set" => (Kind::Set, elements),
             b"hash" => (Kind::Hash, elements),
             b"zset" => (Kind::Zset, elements),
+            b"stream" if self.purpose == Purpose::ComparisonOfGroups => {
+                (Kind::Stream, Step::Stream(stream::Step::Counters))
+            }
             b"stream" => (
                 Kind::Stream,
                 Step::Stream(stream::Step::Entries("-".into())),
             ),
             b"ReJSON-RL" => (Kind::Json, Step::Document),
-            b"MBbloom--" if dialect.is_kvrocks => {
+            b"MBbloom--" if dialect.is_kvrocks() => {
                 bail!("Kvrocks cannot export a Bloom filter; add its items again")
             }
             b"MBbloom--" => (Kind::Bloom, Step::Chunk(0)),
@@ -293,6 +381,12 @@ impl<'k> Reading<'k> {
         }
         self.kind = Some(kind);
         self.steps.push(step);
+        if self.purpose != Purpose::Copy {
+            self.steps.extend(length_command(kind).map(Step::Length));
+        }
+        if kind == Kind::Stream && dialect.pika().is_some_and(Pika::has_strict_types) {
+            self.steps.push(Step::Presence);
+        }
         Ok(())
     }
 
@@ -324,15 +418,26 @@ impl<'k> Reading<'k> {
         Ok(())
     }
 
-    fn accept_elements(&mut self, reply: Value, count: usize, dialect: Dialect) -> Result<()> {
+    fn accept_elements(
+        &mut self,
+        reply: Value,
+        asked: &[u8],
+        count: usize,
+        dialect: Dialect,
+    ) -> Result<()> {
         let (cursor, mut words) = page(reply)?;
         let width = if self.kind == Some(Kind::Set) { 1 } else { 2 };
         // The cursor of Kvrocks can be the last name of a full page, so the name `0` looks like the end.
         let is_full = words.len() == count * width;
-        if dialect.is_kvrocks && cursor == b"0" && is_full && words[words.len() - width] == b"0" {
+        if dialect.is_kvrocks() && cursor == b"0" && is_full && words[words.len() - width] == b"0" {
             bail!("the scan ends early; set `redis-cursor-compatible yes` in Kvrocks");
         }
         if cursor != b"0" {
+            // The cursor of Pika counts the elements so far. A scan with one that it has forgotten starts over.
+            ensure!(
+                dialect.pika().is_none() || (cursor.len(), &cursor[..]) > (asked.len(), asked),
+                "Pika has forgotten the cursor; try again while fewer clients scan collections"
+            );
             self.steps.push(Step::Elements { cursor });
         }
         if self.kind == Some(Kind::Hash) && dialect.has_field_expiry && !words.is_empty() {
@@ -350,6 +455,18 @@ impl<'k> Reading<'k> {
         let command = KeyCommand::new(KeyCommand::adding(self.kind.unwrap_or(Kind::Set)), words);
         self.parts.push(Part::Elements { command, width });
         Ok(())
+    }
+}
+
+/// Returns the command that counts the elements of a collection.
+fn length_command(kind: Kind) -> Option<&'static [u8]> {
+    match kind {
+        Kind::Hash => Some(b"HLEN"),
+        Kind::List => Some(b"LLEN"),
+        Kind::Set => Some(b"SCARD"),
+        Kind::Zset => Some(b"ZCARD"),
+        Kind::Stream => Some(b"XLEN"),
+        _ => None,
     }
 }
 

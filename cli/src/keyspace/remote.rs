@@ -1,85 +1,42 @@
-//! One database of a server: pipelined commands, the features that the server has, and the scan of its keys.
+//! One database of a server: pipelined commands, and the features that the server has.
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
-use serde::{Deserialize, Serialize};
-use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline, Server};
+use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline};
 use tandem_operator_core::view;
 use tandem_proto::Code;
-use tandem_proto::value::Value;
+use tandem_proto::value::{Value, encode_command};
 
+use super::dialect::{Dialect, Product};
 use super::late::LateSupport;
-use super::node_scan::NodeScan;
 use super::nodes::Nodes;
 use super::pace::Pace;
+use super::pair::Place;
+use super::pika::{Extras, READING_MARKER};
 use super::router::{Router, Topology};
-use super::shards::SliceScan;
 use crate::cluster::Cluster;
-use crate::exchange::{Bytes, REPLY_TIMEOUT, Request, field, info_field, page};
+use crate::exchange::{Bytes, REPLY_TIMEOUT, Request, errors, field, info_field};
 
-/// Environment variable with the password of the second server.
-pub(crate) const OTHER_PASSWORD_VARIABLE: &str = "TANDEM_OTHER_PASSWORD";
+/// Time without a command after which a server may have closed the connection. The lowest `timeout` is a second.
+const IDLE_MAX: Duration = Duration::from_millis(900);
 /// A key that is read only to learn whether the server has a command.
 const PROBE_KEY: &str = "tandem-copy:probe";
-
-/// The options that name a database on each of two servers.
-#[derive(Debug, Clone, clap::Args)]
-pub(crate) struct Pair {
-    /// HOST:PORT or URL of the other server, which need not be Tandem. Its password is read from
-    /// `TANDEM_OTHER_PASSWORD`
-    other: Server,
-    #[command(flatten)]
-    endpoint: Endpoint,
-    /// As --user, for the other server
-    #[arg(long, value_name = "USER")]
-    other_user: Option<String>,
-    /// As --tls-dir, for the other server
-    #[arg(long, value_name = "DIR")]
-    other_tls_dir: Option<PathBuf>,
-    /// Number of the database at --server [default: 0]
-    #[arg(long)]
-    database: Option<u32>,
-    /// Its number on the other server [default: the same]
-    #[arg(long, value_name = "DATABASE")]
-    other_database: Option<u32>,
-}
-
-impl Pair {
-    /// Returns `--server` and then the other server, each with its database.
-    pub(crate) fn resolve(self) -> Result<[(Endpoint, u32); 2]> {
-        let mut here = self.endpoint;
-        let mut there = Endpoint {
-            server: self.other,
-            user: self.other_user,
-            tls_dir: self.other_tls_dir,
-        };
-        let database = here.take_database(self.database)?.unwrap_or(0);
-        let other = there
-            .take_database(self.other_database)?
-            .unwrap_or(database);
-        Ok([(here, database), (there, other)])
-    }
-}
-
-/// Optional commands and peculiarities of a server.
-#[derive(Clone, Copy, Default)]
-pub(crate) struct Dialect {
-    pub(crate) is_kvrocks: bool,
-    /// Whether it has `PEXPIRETIME`. Otherwise, expiry times are estimated from `PTTL`.
-    pub(crate) has_expiry_time: bool,
-    pub(crate) has_field_expiry: bool,
-    pub(crate) late: LateSupport,
-}
 
 pub(crate) struct Remote {
     pipeline: Pipeline,
     /// Takes the commands instead, if the server is part of a cluster.
     pub(crate) router: Option<Router>,
+    place: Place,
     pub(crate) address: String,
     pub(crate) database: u32,
     pub(crate) dialect: Dialect,
+    pub(crate) extras: Extras,
+    /// Time of the last reply. `None` if the connection cannot be opened again, because its state is unknown.
+    used_at: Option<Instant>,
+    /// Number of times that the connection was opened again.
+    pub(super) reconnections: usize,
     /// Identifies the process, or the sharded cluster.
     run_id: Option<String>,
     /// Size that the first part of a key is expected to have, learned from the keys before it.
@@ -100,8 +57,12 @@ impl Remote {
             pipeline: Pipeline::new(connection, REPLY_TIMEOUT)?,
             router: cluster.map(|it| Router::new(Topology::Shards(it))),
             address: endpoint.server.address.clone(),
+            place: Place::at(endpoint, PASSWORD_VARIABLE),
             database: 0,
             dialect: Dialect::default(),
+            extras: Extras::default(),
+            used_at: None,
+            reconnections: 0,
             run_id: None,
             first_part_bytes: None,
             round_trip: Duration::MAX,
@@ -119,10 +80,10 @@ impl Remote {
         let mut remote = Self::over(connection, endpoint, cluster)?;
         if !remote.is_sharded()
             && remote.hello("mode").await?.as_deref() == Some("cluster")
-            && !remote
+            && remote
                 .info("server")
                 .await?
-                .is_some_and(|it| is_tandem(&it))
+                .is_none_or(|it| info_field(&it, "tandem_version").is_none())
         {
             let nodes = Nodes::discover(endpoint, password_variable, 0).await?;
             remote.router = Some(Router::new(Topology::Nodes(nodes)));
@@ -132,70 +93,98 @@ impl Remote {
     }
 
     /// Selects the database, and finds out which commands the server has. A node stands for its whole cluster.
-    pub(crate) async fn open(
-        connection: Connection,
-        (endpoint, password_variable): (&Endpoint, &'static str),
-        database: u32,
-    ) -> Result<Self> {
-        let (address, mut remote) = (
-            &endpoint.server.address,
-            Self::over(connection, endpoint, None)?,
-        );
-        remote.database = database;
+    pub(crate) async fn open(place: &Place) -> Result<Self> {
+        let Place {
+            endpoint,
+            password_variable,
+            database,
+            ..
+        } = place;
+        let mut remote = Self::over(place.connect().await?, endpoint, None)?;
+        remote.place = place.clone();
         remote.ask(&["PING"]).await?;
         let server = remote.info("server").await?.unwrap_or_default();
         remote.run_id = info_field(&server, "run_id").map(str::to_owned);
-        let is_tandem = is_tandem(&server);
-        if is_tandem
-            && let mut connection = endpoint.connect(password_variable).await?
+        remote.dialect.product = Product::of(&server, place.several_types);
+        if remote.dialect.is_tandem()
+            && let mut connection = place.connect().await?
             && let Some(cluster) = Cluster::of(&mut connection, endpoint, password_variable).await?
         {
             ensure!(
-                database == 0,
-                "{address} is a shard, which has only database 0; choose that one"
+                *database == 0,
+                "{} is a shard, which has only database 0; choose that one",
+                remote.address
             );
             remote.router = Some(Router::new(Topology::Shards(cluster)));
-        } else if !is_tandem && remote.is_cluster().await? {
-            let nodes = Nodes::discover(endpoint, password_variable, database).await?;
+        } else if !remote.dialect.is_tandem() && remote.is_cluster().await? {
+            let nodes = Nodes::discover(endpoint, password_variable, *database).await?;
             remote.router = Some(Router::new(Topology::Nodes(nodes)));
         }
         remote.run_id = remote.router.as_ref().map(Router::id).or(remote.run_id);
-        let expiry = remote.call(&["PEXPIRETIME", PROBE_KEY]).await?;
-        let field_expiry = remote
-            .call(&["HPEXPIRETIME", PROBE_KEY, "FIELDS", "1", "f"])
-            .await?;
-        let unread = remote.call(&["XPENDING", PROBE_KEY, "g", "UNREAD"]).await?;
-        remote.dialect = Dialect {
-            late: LateSupport::of(&unread, is_tandem),
-            is_kvrocks: info_field(&server, "kvrocks_version").is_some(),
-            has_expiry_time: expiry.as_error().is_none(),
-            // A missing permission must fail later, instead of losing the expiry times.
-            has_field_expiry: field_expiry
-                .to_refusal()
-                .is_none_or(|refusal| refusal.code_in_any_case() != Code::Err),
-        };
-        ensure!(
-            remote.dialect.has_field_expiry
-                || remote
-                    .call(&["HTTL", PROBE_KEY, "FIELDS", "1", "f"])
-                    .await?
-                    .as_error()
-                    .is_some(),
-            "{address} can expire fields of hashes, but refuses HPEXPIRETIME, which reads their times; allow it"
-        );
-        if database != 0 {
-            remote.ask(&["SELECT", &database.to_string()]).await?;
+        remote.probe().await?;
+        if *database != 0 {
+            remote.select(*database).await?;
+            let remedy = if remote.dialect.is_kvrocks() {
+                "Kvrocks without `redis-databases`, which ignores SELECT; use database 0, and a namespace's token as \
+                 the password"
+            } else {
+                "Pika 3.0 or earlier, which ignores SELECT; all its keys are in database 0"
+            };
             ensure!(
-                !remote.dialect.is_kvrocks || remote.obeys_select().await?,
-                "{address} is Kvrocks without `redis-databases`, which ignores SELECT; use database 0, and a \
-                 namespace's token as the password"
+                remote.obeys_select().await?,
+                "{} is {remedy}",
+                remote.address
             );
         }
+        remote.used_at = Some(Instant::now());
         Ok(remote)
     }
 
-    /// Whether a Kvrocks has numbered databases, as it can since 2.15. It then shows them in place of namespaces.
+    /// Finds out which optional commands the server has.
+    async fn probe(&mut self) -> Result<()> {
+        let expiry = self.call(&["PEXPIRETIME", PROBE_KEY]).await?;
+        self.dialect.has_expiry_time = expiry.as_error().is_none();
+        let unread = self.call(&["XPENDING", PROBE_KEY, "g", "UNREAD"]).await?;
+        self.dialect.late = LateSupport::of(&unread, self.dialect.is_tandem());
+        if let Some(mut pika) = self.dialect.pika() {
+            pika.lists_types = self.call(&["PTYPE", PROBE_KEY]).await?.as_error().is_none();
+            pika.has_transactions = self.call(&["MULTI"]).await?.as_error().is_none();
+            if pika.has_transactions {
+                self.ask(&["DISCARD"]).await?;
+            }
+            self.dialect.product = Product::Pika(pika);
+        }
+        let times = self
+            .call(&["HPEXPIRETIME", PROBE_KEY, "FIELDS", "1", "f"])
+            .await?;
+        // A missing permission must fail later, instead of losing the expiry times.
+        self.dialect.has_field_expiry = times
+            .to_refusal()
+            .is_none_or(|refusal| refusal.code_in_any_case() != Code::Err);
+        if !self.dialect.has_field_expiry {
+            let ttls = self.call(&["HTTL", PROBE_KEY, "FIELDS", "1", "f"]).await?;
+            ensure!(
+                ttls.as_error().is_some(),
+                "{} can expire fields of hashes, but refuses HPEXPIRETIME, which reads their times; allow it",
+                self.address
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn select(&mut self, database: u32) -> Result<()> {
+        self.ask(&["SELECT", &database.to_string()]).await?;
+        self.database = database;
+        Ok(())
+    }
+
+    /// Whether the server has numbered databases. Kvrocks can since 2.15, and then shows them in place of namespaces.
     pub(crate) async fn obeys_select(&mut self) -> Result<bool> {
+        match self.dialect.product {
+            Product::Redis | Product::Tandem => return Ok(true),
+            Product::Pika(pika) => return Ok(pika.obeys_select()),
+            Product::Kvrocks => {}
+        }
         let name = "redis-databases";
         let setting = self.call(&["CONFIG", "GET", name]).await?;
         if let Some(count) = field(&setting, name).and_then(Value::as_integer) {
@@ -266,16 +255,34 @@ impl Remote {
             .map_or_else(|| vec![0], Router::sample_slots)
     }
 
-    /// Returns the addresses of the masters. `given` is that of this server.
-    pub(crate) fn masters(&self, given: &Endpoint) -> Vec<Endpoint> {
-        self.router
-            .as_ref()
-            .map_or_else(|| vec![given.clone()], Router::masters)
+    /// Returns the places of the masters.
+    pub(crate) fn masters(&self) -> Vec<Place> {
+        let Some(router) = &self.router else {
+            return vec![self.place.clone()];
+        };
+        let place = |endpoint| Place {
+            endpoint,
+            ..self.place.clone()
+        };
+        router.masters().into_iter().map(place).collect()
     }
 
-    /// Returns how often a failover may have made commands run twice or out of order, or have undone them.
+    pub(crate) fn place(&self) -> &Place {
+        &self.place
+    }
+
+    /// Returns how often a failover or a restart may have made commands run twice or out of order, or have undone them.
     pub(crate) fn doubts(&self) -> usize {
-        self.router.as_ref().map_or(0, |router| router.doubts)
+        self.reconnections + self.router.as_ref().map_or(0, |router| router.doubts)
+    }
+
+    /// Returns the keys that changes of these can affect besides themselves.
+    pub(crate) fn aliases(&self, keys: &[Bytes]) -> Vec<Bytes> {
+        let Some(pika) = self.dialect.pika() else {
+            return Vec::new();
+        };
+        let aliases = keys.iter().flat_map(|key| pika.aliases(key, &self.extras));
+        aliases.collect()
     }
 
     /// Returns the number of writes that a former master has refused.
@@ -288,7 +295,7 @@ impl Remote {
     }
 
     pub(crate) async fn ensure_distinct(&mut self, other: &mut Self) -> Result<()> {
-        if self.run_id.is_none() && other.run_id.is_none() && !self.dialect.is_kvrocks {
+        if self.run_id.is_none() && other.run_id.is_none() && !self.dialect.is_kvrocks() {
             view::complain(
                 "warning: neither server tells its id, so make sure that they are two\n",
             );
@@ -306,7 +313,7 @@ impl Remote {
     /// Whether both are connected to one namespace of one Kvrocks. That has no `run_id`, and servers in containers can
     /// share a process id and a port, so this looks for both connections in one list of clients.
     async fn shares_namespace(&mut self, other: &mut Self) -> Result<bool> {
-        if !(self.dialect.is_kvrocks && other.dialect.is_kvrocks) {
+        if !(self.dialect.is_kvrocks() && other.dialect.is_kvrocks()) {
             return Ok(false);
         }
         let random = getrandom::u64().map_err(anyhow::Error::msg)?;
@@ -333,8 +340,70 @@ impl Remote {
             let replies = router.send(request).await;
             return replies.with_context(|| format!("the cluster of {} failed", self.address));
         }
-        let replies = self.pipeline.exchange(&request.bytes, request.count).await;
+        let replies = self.exchange(request).await;
         replies.with_context(|| format!("the connection to {} failed", self.address))
+    }
+
+    /// Like [`Self::send`], for commands that only read.
+    ///
+    /// Pika gets them in a transaction, which bypasses its cache. The `TTL` of Pika 3.5 reads that without a lock, and
+    /// crashes a busy server within seconds. The reads of a copy would also displace what the applications use.
+    pub(crate) async fn read(&mut self, request: &Request) -> Result<Vec<Value>> {
+        if request.count == 0 || !self.dialect.pika().is_some_and(|it| it.has_transactions) {
+            return self.send(request).await;
+        }
+        let mut transaction = Request::default();
+        transaction.push(&[b"EXISTS", READING_MARKER]);
+        transaction.push(&[b"MULTI"]);
+        transaction.append(request);
+        transaction.push(&[b"EXEC"]);
+        let mut replies = self.send(&transaction).await?;
+        match replies.pop() {
+            Some(Value::Array(results)) if results.len() == request.count => Ok(results),
+            last => {
+                replies.extend(last);
+                let reason = errors(&replies)
+                    .next()
+                    .unwrap_or("the reply to EXEC is not understood");
+                bail!("{} refuses to read keys: {reason}", self.address)
+            }
+        }
+    }
+
+    async fn exchange(&mut self, request: &Request) -> Result<Vec<Value>> {
+        if request.count == 0 {
+            return Ok(Vec::new());
+        }
+        if self.used_at.is_some_and(|it| it.elapsed() >= IDLE_MAX) {
+            let ping = encode_command(["PING"]);
+            if self.pipeline.exchange(&ping, 1).await.is_err() {
+                Box::pin(self.reconnect()).await?;
+            }
+        }
+        let replies = self
+            .pipeline
+            .exchange(&request.bytes, request.count)
+            .await?;
+        self.used_at = self.used_at.map(|_| Instant::now());
+        Ok(replies)
+    }
+
+    /// Replaces a connection that was closed while no command was under way.
+    async fn reconnect(&mut self) -> Result<()> {
+        let fresh = Self::open(&self.place.with_database(self.database)).await?;
+        // A server that has restarted may have lost its keys, and only a resumed copy checks for that.
+        ensure!(
+            fresh.run_id == self.run_id,
+            "the server has restarted or was replaced"
+        );
+        self.pipeline = fresh.pipeline;
+        self.reconnections += 1;
+        Ok(())
+    }
+
+    /// Sends a command to each master, so that none closes its connection as idle.
+    pub(crate) async fn keep_alive(&mut self) -> Result<()> {
+        self.call_each(&[b"PING"]).await.map(drop)
     }
 
     /// Returns the reply to one command, which may be an error reply.
@@ -347,10 +416,19 @@ impl Remote {
         replies.pop().context("no reply")
     }
 
-    /// Sizes the requests to two servers for the more distant one.
-    pub(crate) fn agree_on_pace(&mut self, other: &mut Self) {
-        self.pace = Pace::of(self.round_trip.max(other.round_trip));
-        other.pace = self.pace;
+    /// Prepares this server and those whose keys it gets or is compared with. The most distant one sets the pace.
+    pub(crate) fn agree_with(&mut self, others: &mut [Self]) {
+        let omits_counters = self.dialect.pika().is_some();
+        let mut all: Vec<&mut Self> = others.iter_mut().chain([self]).collect();
+        let round_trip = all.iter().map(|it| it.round_trip).max();
+        let mut pace = Pace::of(round_trip.unwrap_or_default());
+        if all.iter().any(|it| it.dialect.pika().is_some()) {
+            pace = pace.for_pika();
+        }
+        for remote in &mut all {
+            remote.pace = pace;
+            remote.dialect.omits_stream_counters = omits_counters;
+        }
     }
 
     /// Like [`Self::call`], but fails on an error reply.
@@ -385,56 +463,5 @@ impl Remote {
         );
         ensure!(is_about_key, message);
         Ok(Some(message))
-    }
-}
-
-/// Tells from `INFO server` whether a server is Tandem, which may appear as a node of a cluster without being one.
-fn is_tandem(info: &str) -> bool {
-    info_field(info, "tandem_version").is_some()
-}
-
-/// Position in the keys of a database.
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Scan {
-    /// The server's cursor, which is opaque. `None` before the first page.
-    cursor: Option<Bytes>,
-    /// Greatest key so far, on Kvrocks. It scans in order, and silently starts over if it has forgotten the cursor.
-    last_key: Option<Bytes>,
-    /// Replaces the cursor in a sharded cluster.
-    #[serde(default)]
-    slices: SliceScan,
-    /// Replaces it in a Redis Cluster.
-    #[serde(default)]
-    nodes: NodeScan,
-}
-
-impl Scan {
-    /// Returns the next keys, which may be none or repeat earlier ones; `None` at the end.
-    pub(crate) async fn next(&mut self, remote: &mut Remote) -> Result<Option<Vec<Bytes>>> {
-        let count = remote.pace.keys();
-        if let Some(router) = &mut remote.router {
-            return match &router.topology {
-                Topology::Shards(cluster) => {
-                    let partitions = cluster.partition_count();
-                    self.slices.next(router, partitions, count).await
-                }
-                Topology::Nodes(_) => self.nodes.next(router, count).await,
-            };
-        }
-        let cursor = match self.cursor.as_deref() {
-            Some(b"0") => return Ok(None),
-            cursor => cursor.unwrap_or(b"0"),
-        };
-        let count = count.to_string();
-        let reply = remote
-            .ask(&[b"SCAN", cursor, b"COUNT", count.as_bytes()])
-            .await?;
-        let (cursor, mut keys) = page(reply)?;
-        self.cursor = Some(cursor);
-        if remote.dialect.is_kvrocks {
-            keys.retain(|key| Some(key) > self.last_key.as_ref());
-            self.last_key = keys.last().cloned().or(self.last_key.take());
-        }
-        Ok(Some(keys))
     }
 }

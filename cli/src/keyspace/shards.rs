@@ -34,7 +34,7 @@ async fn ask(
 
 /// Position in the keys of a cluster. `SCAN` would miss a partition that moves to a shard that it has finished, so this
 /// lists the slices of each partition, which are the same on every shard.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(super) struct SliceScan {
     partition: u32,
     slice: usize,

@@ -1,12 +1,12 @@
 //! The steps that read a stream: its entries, its counters, and the consumers and pending entries of each group.
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use tandem_execute::{KeyCommand, dumped_position};
 use tandem_proto::value::Value;
 
+use super::dialect::Dialect;
 use super::late::{LateEntries, LateSupport};
 use super::part::Part;
-use super::remote::Dialect;
 use crate::exchange::{Bytes, Request, field, list, tuple, word, words};
 
 pub(super) enum Step {
@@ -103,7 +103,7 @@ impl Step {
                         .map_or(Self::Counters, Self::Entries),
                 );
             }
-            Self::Counters => out.counters(&reply()?)?,
+            Self::Counters => out.counters(&reply()?, dialect)?,
             Self::Groups => {
                 for group in list(reply()?)? {
                     out.group(&group, dialect)?;
@@ -160,8 +160,17 @@ impl Progress {
         self.parts.push(Part::Command(command));
     }
 
-    fn counters(&mut self, info: &Value) -> Result<()> {
-        if required(info, "length")? == b"0" {
+    fn counters(&mut self, info: &Value, dialect: Dialect) -> Result<()> {
+        // Pika has no groups, and never answers a question about them.
+        if dialect.pika().is_none() {
+            self.steps.push(Step::Groups);
+        }
+        let is_empty = required(info, "length")? == b"0";
+        if dialect.omits_stream_counters {
+            ensure!(!is_empty, "Pika has no empty streams; delete it");
+            return Ok(());
+        }
+        if is_empty {
             self.parts
                 .extend(KeyCommand::create_stream().map(Part::Command));
         }
@@ -172,7 +181,6 @@ impl Progress {
             added,
             removed,
         ));
-        self.steps.push(Step::Groups);
         Ok(())
     }
 
@@ -181,7 +189,7 @@ impl Progress {
         // Kvrocks 2.14 reports 0 entries read for a group that has read some.
         let read = required(info, "entries-read")
             .ok()
-            .filter(|_| !dialect.is_kvrocks);
+            .filter(|_| !dialect.is_kvrocks());
         let last = required(info, "last-delivered-id")?;
         let lag = field(info, "lag").and_then(Value::as_integer).unwrap_or(0);
         let position = Position {

@@ -2,7 +2,9 @@
 
 mod files;
 mod floats;
+mod following;
 mod hosted;
+mod kvrocks;
 mod late;
 mod pika;
 mod survey;
