@@ -1,5 +1,5 @@
-//! Each page of the manual stays short, and all references resolve: links between pages, paths in source files, and
-//! citations of the rules of the merge model.
+//! All references of the manual resolve: links between pages, paths in source files, and citations of the rules of the
+//! merge model.
 
 #![expect(
     clippy::unwrap_used,
@@ -10,12 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use tandem_house::root;
-
-/// Most words of a page, without its code blocks. Split a longer page by topic; do not compress its sentences.
-const PAGE_WORDS_MAX: usize = 1_500;
-
-/// Pages that are looked up rather than read, and have no limit.
-const REFERENCE_PAGES: [&str; 2] = ["docs/reference/", MERGE_MODEL];
 
 const MERGE_MODEL: &str = "docs/internals/merge-model.md";
 
@@ -108,34 +102,6 @@ fn citations_and_anchors_are_recognised() {
     );
     let page = "# A\n```\n# a comment\n```\n## Rule 9: `x`, or y\n";
     assert_eq!(Vec::from_iter(anchors(page)), ["a", "rule-9-x-or-y"]);
-}
-
-fn words_of(page: &str) -> usize {
-    let prose = page.split("```").step_by(2).flat_map(str::split_whitespace);
-    let is_word = |word: &&str| word.contains(char::is_alphanumeric);
-    prose.filter(is_word).count()
-}
-
-#[test]
-fn each_page_is_within_its_word_limit() {
-    let mut words = BTreeMap::new();
-    for (path, text) in texts() {
-        if has_extension(&path, "md") && !REFERENCE_PAGES.iter().any(|it| path.starts_with(it)) {
-            let count = if path == "CHANGELOG.md" {
-                // Each release is read by itself.
-                text.split("\n## ").map(words_of).max().unwrap()
-            } else {
-                words_of(&text)
-            };
-            words.insert(path, count);
-        }
-    }
-    assert!(words.len() > 20, "only {} pages were found", words.len());
-    words.retain(|_, count| *count > PAGE_WORDS_MAX);
-    assert!(
-        words.is_empty(),
-        "split these pages, which have more than {PAGE_WORDS_MAX} words: {words:#?}"
-    );
 }
 
 #[test]

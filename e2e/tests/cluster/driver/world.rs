@@ -191,7 +191,7 @@ impl<'a> World<'a> {
     /// Waits until Kubernetes applies changes of Services again, and records how long each of its parts took.
     ///
     /// The controller manager and kube-proxy back off while the API server is away. Until their watches resume, no
-    /// Service follows a failover; see `docs/concepts/routing.md`.
+    /// Service follows a failover; see `docs/concepts/failover.md`.
     pub(super) fn wait_for_routes(&self) -> Result<()> {
         let begun = Instant::now();
         let canary = json!({

@@ -44,6 +44,7 @@ fn start(column: &str) -> Vec<Site> {
 fn the_table_of_features_says_no_where_a_server_refuses() {
     let table: Vec<Vec<&str>> = PAGE
         .lines()
+        .take_while(|line| *line != "## Topologies")
         .filter_map(|line| line.strip_prefix("| ")?.strip_suffix(" |"))
         .map(|line| line.split(" | ").collect())
         .collect();
