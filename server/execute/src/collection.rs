@@ -2,7 +2,6 @@
 
 use crate::refusal::{Done, Refusal};
 use std::borrow::Cow;
-use std::ops::Range;
 use tandem_merge::{Draft, Kind, score};
 use tandem_proto::{Reply, number};
 
@@ -125,19 +124,4 @@ impl Collection {
 /// Whether Redis would store a set of these `count` members as an intset.
 pub(crate) fn is_intset<'m>(count: usize, mut members: impl Iterator<Item = &'m [u8]>) -> bool {
     count <= INTSET_ENTRIES && members.all(|member| number::parse_i64(member).is_some())
-}
-
-/// Resolves the inclusive range from `start` to `stop` among `count` elements. Negative indexes count from the end.
-pub(crate) fn indexes(start: i64, stop: i64, count: usize) -> Range<usize> {
-    let count = count as i64;
-    let from_front = |at: i64| if at < 0 { at.saturating_add(count) } else { at };
-    let (start, end) = (
-        from_front(start).max(0),
-        from_front(stop).min(count - 1) + 1,
-    );
-    if start < end {
-        start as usize..end as usize
-    } else {
-        0..0
-    }
 }

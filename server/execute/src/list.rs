@@ -8,9 +8,9 @@ pub(crate) mod search;
 mod transfer;
 
 use crate::argument::integer;
-use crate::collection::{holds, indexes};
+use crate::collection::holds;
 use crate::refusal::{Done, Refusal};
-use tandem_merge::{Draft, Elements, Kind};
+use tandem_merge::{Draft, Elements, Kind, indexes};
 use tandem_proto::Reply;
 
 /// Largest list that Redis stores in a single listpack (`list-max-listpack-size`).

@@ -51,8 +51,9 @@ pub use draft::{AddError, Authors, Draft, Elements, Objects, ObservedTtl, direct
 pub use effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Number, Watermark, Watermarks};
 pub use history::{Admission, History, Last, Refused};
 pub use object::{
-    Bounds, MissingPages, NewPage, Object, Observed, PageCheck, PageId, Pages, PartEnd, Subtree,
-    Summary, Wanted, is_leaf, is_paged, is_unordered, merge_objects, name_hash, score,
+    Bounds, MissingPages, NewPage, Object, Observed, PageCheck, PageId, Pages, PartEnd, Sought,
+    Subtree, Summary, Wanted, indexes, is_leaf, is_paged, is_unordered, merge_objects, name_hash,
+    score,
 };
 pub use origin::{Dot, ORIGINS_MAX, Origin, OriginIndex, OriginSet, Origins};
 pub use patch::Patch;

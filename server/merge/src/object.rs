@@ -24,6 +24,7 @@ mod tally;
 mod tally_slot;
 mod view;
 mod walk;
+mod wanted;
 mod writes;
 
 pub use crate::cell::counter::Entry;
@@ -34,8 +35,9 @@ pub use disk::{NewPage, is_leaf, is_paged};
 pub use earlier::is_unordered;
 pub use merge::merge_objects;
 pub use part::PartEnd;
-pub use prefetch::{Bounds, Wanted};
+pub use prefetch::Sought;
 pub use summary::Summary;
+pub use wanted::{Bounds, Wanted, indexes};
 
 pub(crate) use general::{TtlDot, TypeDot};
 pub(crate) use table::Table;

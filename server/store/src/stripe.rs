@@ -33,8 +33,8 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{
-    DecodeError, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, Origins, Rivals, Stamp,
-    Summary, Wanted,
+    DecodeError, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, Origins, Rivals, Sought,
+    Stamp, Summary,
 };
 
 /// The index of an object in the hash table of its slice.
@@ -265,13 +265,13 @@ impl Stripe {
         self.table(hash)?.get_bucket(bucket.0)
     }
 
-    /// Prefetches the `wanted` elements of the object that probably has this hash, and returns its address and size.
+    /// Prefetches the `sought` elements of the object that probably has this hash, and returns its address and size.
     /// `hint` is told whether the table is large.
     #[inline]
     pub(crate) fn prefetch<'h, 'w>(
         &self,
         hash: u64,
-        wanted: impl Iterator<Item = Wanted<'w>>,
+        sought: impl Iterator<Item = Sought<'w>>,
         hint: impl FnOnce(bool) -> Option<&'h TableHint>,
     ) -> Option<(*const u8, usize)> {
         let table = self.table(hash)?;
@@ -279,8 +279,8 @@ impl Stripe {
             Some(hint) => hint.look(table, table_hash(hash))?,
             None => table.iter_hash(table_hash(hash)).next()?,
         };
-        for (before, wanted) in wanted.enumerate() {
-            prefetch_leaf(object.element_memory(wanted, before));
+        for (before, sought) in sought.enumerate() {
+            prefetch_leaf(object.element_memory(sought, before));
         }
         Some(object.memory())
     }

@@ -3,11 +3,10 @@
 use super::bounds::{Names, Scores};
 use super::{answer_members, is_zset, store};
 use crate::argument::{integer, is};
-use crate::collection::indexes;
 use crate::refusal::{Done, Refusal};
 use smallvec::{SmallVec, smallvec};
 use std::ops::Range;
-use tandem_merge::{Bounds, Draft, Elements, Kind, Wanted, score};
+use tandem_merge::{Bounds, Draft, Elements, Kind, Wanted, indexes, score};
 use tandem_proto::{CommandId, Reply};
 
 /// Most members of a sorted set that is stored without its order by score.

@@ -339,7 +339,9 @@ pub fn add(
     if kind == Kind::Hash && matches!(old, Amount::Absent) {
         place_fields(seen, key, &[element], now, origins, out);
     }
-    if let Some(object) = left.filter(|_| addition.folds) {
+    if addition.folds
+        && let Some(object) = left
+    {
         // Only a write or a removal of the value takes the contributions.
         let cell = CellId::Element(kind, element);
         let watermarks = Watermarks::default();

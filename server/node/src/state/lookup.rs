@@ -2,7 +2,7 @@
 //! memory of several keys can then be prefetched together.
 
 use tandem_config::CommandNames;
-use tandem_merge::{Side, Wanted};
+use tandem_merge::{Side, Sought};
 use tandem_proto::command::{CommandId, CommandSpec, Group};
 use tandem_proto::resp::ArgsView;
 use tandem_proto::shards::slot_of;
@@ -38,7 +38,7 @@ impl Lookup {
 
     /// Returns the element that a command on one element of a collection looks up.
     #[inline]
-    pub fn element<'a>(&self, args: ArgsView<'a>) -> Option<Wanted<'a>> {
+    pub fn element<'a>(&self, args: ArgsView<'a>) -> Option<Sought<'a>> {
         use CommandId::{
             HDel, HExists, HGet, HIncrBy, HSet, SAdd, SIsMember, SRem, ZAdd, ZIncrBy, ZPopMax,
             ZPopMin, ZRem, ZScore,
@@ -46,10 +46,10 @@ impl Lookup {
         let at = match self.spec?.id {
             HDel | HExists | HGet | HIncrBy | HSet | SAdd | SIsMember | SRem | ZRem | ZScore => 2,
             ZAdd | ZIncrBy => 3,
-            ZPopMin => return Some(Wanted::Popped(Side::Left)),
-            ZPopMax => return Some(Wanted::Popped(Side::Right)),
+            ZPopMin => return Some(Sought::Popped(Side::Left)),
+            ZPopMax => return Some(Sought::Popped(Side::Right)),
             _ => return None,
         };
-        (at < args.len()).then(|| Wanted::Named(args.get(at)))
+        (at < args.len()).then(|| Sought::Named(args.get(at)))
     }
 }

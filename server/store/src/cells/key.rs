@@ -10,7 +10,7 @@ use crate::tree::ReadScope;
 use lsm_tree::Slice;
 use smallvec::SmallVec;
 use tandem_lock::MutexGuard;
-use tandem_merge::{EffectReader, Object, Wanted};
+use tandem_merge::{EffectReader, Object, Sought};
 
 /// The locked stripe of one key.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ impl Cells {
     /// Prefetches keys that are needed soon, and their elements: first the hash tables, then the objects. Skips stripes
     /// that are locked.
     #[inline]
-    pub fn prefetch(&self, keys: &[(u64, Option<Wanted<'_>>)]) {
+    pub fn prefetch(&self, keys: &[(u64, Option<Sought<'_>>)]) {
         Self::prefetch_each(keys, |_| self, false);
     }
 
@@ -83,7 +83,7 @@ impl Cells {
     /// `is_spread` says that many databases are in use, so that not even stripes and small tables stay in the CPU cache.
     #[inline]
     pub fn prefetch_each<'c>(
-        keys: &[(u64, Option<Wanted<'_>>)],
+        keys: &[(u64, Option<Sought<'_>>)],
         cells: impl Fn(usize) -> &'c Self,
         is_spread: bool,
     ) {
@@ -110,10 +110,10 @@ impl Cells {
         for same in keys.chunk_by(|one, other| one.0 == other.0) {
             let (hash, cells) = (same[0].0, cells(at));
             at += same.len();
-            let wanted = same.iter().filter_map(|one| one.1);
+            let sought = same.iter().filter_map(|one| one.1);
             let hint = |is_large: bool| (is_large || is_spread).then(|| cells.hint(hash));
             if let Some(stripe) = cells.stripes[stripe_of(hash)].try_lock()
-                && let Some(memory) = stripe.prefetch(hash, wanted, hint)
+                && let Some(memory) = stripe.prefetch(hash, sought, hint)
             {
                 objects.push(memory);
             }
