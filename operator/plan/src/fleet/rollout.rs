@@ -25,8 +25,12 @@ use crate::reach::is_out_of_reach;
 use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
 
-/// Time without routes and clients after which a former primary can be replaced without refusing a connection.
+/// Time without clients after which a former primary can be replaced without refusing a connection.
 const QUIET_MS: u64 = 1200;
+/// The same for the time since its Services have left it. A node that is three seconds late may only then begin to
+/// route to it, so the absence of clients proves nothing earlier.
+const SLOW_ROUTE_MS: u64 = 3500;
+const MAY_BE_ROUTED: &str = "a node may still route clients to it";
 /// Longest time after a claim for which the label of the former primary delays its replacement.
 const LABEL_WAIT_MS: u64 = 60_000;
 
@@ -125,7 +129,12 @@ pub(super) fn plan_rollout(
         let rw = observed.services.get(&fleet.name.service(SUFFIX_RW));
         let is_target = rw.is_some_and(|targets| targets.contains(name));
         let client_drain = client_drain(fleet, groups, index, observed).wait_reason();
-        let awaited = client_drain.or(is_target.then_some("-rw routes to it"));
+        // A Service that still selects it has no other target, so waiting would gain nothing.
+        let left_ms = observed.since_routed_ms.get(name);
+        let has_just_left = left_ms.is_some_and(|ms| (1..SLOW_ROUTE_MS).contains(ms));
+        let awaited = client_drain
+            .or(is_target.then_some("-rw routes to it"))
+            .or(has_just_left.then_some(MAY_BE_ROUTED));
         match awaited {
             Some(why) => rollout.waits_for.push(Waiting::new(
                 format!("the replacement of {name} (changed: {what})"),
@@ -168,7 +177,7 @@ fn why_replica_stays(
     now_ms: u64,
 ) -> Option<&'static str> {
     if is_still_routed(fleet, name, observed) {
-        return Some("a node may still route clients to it");
+        return Some(MAY_BE_ROUTED);
     }
     let has_label = observed.instances.get(name)?.placement.has_primary_label;
     let claim = observed.claims.get(&fleet.group_of(name)?.name)?;
@@ -184,7 +193,7 @@ fn is_still_routed(fleet: &Fleet, name: &InstanceName, observed: &Observed) -> b
         // Clients never leave a voter that `-rw` selects.
         let is_draining = fleet.rw_targets == RwTargets::Primary
             && status.clients_gone_ms.is_some_and(|ms| ms < QUIET_MS);
-        *left_ms < QUIET_MS || is_draining
+        *left_ms < SLOW_ROUTE_MS || is_draining
     })
 }
 

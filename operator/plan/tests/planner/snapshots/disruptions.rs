@@ -354,6 +354,18 @@ fn progressing_ends_when_the_last_updated_instance_answers() {
 }
 
 #[test]
+fn an_instance_is_replaced_only_once_slow_nodes_no_longer_route_to_it() {
+    let idle = format!("{OUTDATED}, clients_gone: 9000");
+    for (left_ms, count) in [(3499, 0), (3500, 1)] {
+        let left = |name: &str| format!("since_routed_ms: {{{name}: {left_ms}}}");
+        let master = bare(&left("dm-a-0"), "dm-b-0", [&idle, HEALTHY]);
+        assert_eq!(steps(&master).len(), count, "{master}");
+        let replica = world(&left("dm-a-1"), [HEALTHY, &idle, HEALTHY, HEALTHY]);
+        assert_eq!(steps(&replica).len(), count, "{replica}");
+    }
+}
+
+#[test]
 fn an_outdated_primary_hands_over_to_a_replica_that_is_current() {
     let plan = world("", [OUTDATED, HEALTHY, HEALTHY, HEALTHY]);
     assert_eq!(steps(&plan), [SWITCHOVER]);
