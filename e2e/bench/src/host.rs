@@ -22,7 +22,7 @@ pub fn header(settings: &Settings) -> String {
     format!(
         "- commit: {}{changed}\n- processor: {}, {cores} cores; kernel {}\n- Redis: {}\n\
          - Tandem: `{}`, {}\n- load: {} random keys, one thread, 50 connections; up to {} ms a cell, \
-         median of {} rounds, Redis and Tandem by turns; {}\n",
+         the round with the median ratio among {}, Redis and Tandem by turns; {}\n",
         commit.unwrap_or_else(unknown),
         cpu_model().unwrap_or_else(unknown),
         output("uname", &["-r"]).unwrap_or_else(unknown),

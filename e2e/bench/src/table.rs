@@ -134,7 +134,7 @@ impl Row {
     }
 
     fn line(&self) -> String {
-        let (redis, tandem, ratio) = medians(&self.pairs);
+        let (redis, tandem, ratio) = median_round(&self.pairs);
         let better = match self.better {
             Better::Higher => "higher",
             Better::Lower => "lower",
@@ -164,7 +164,7 @@ fn three(pairs: &[(f64, f64)]) -> String {
     if pairs.is_empty() {
         return String::new();
     }
-    let (redis, tandem, ratio) = medians(pairs);
+    let (redis, tandem, ratio) = median_round(pairs);
     format!("{}, {}, {ratio:.2}", figure(redis), figure(tandem))
 }
 
@@ -179,13 +179,13 @@ fn not_available(error: &anyhow::Error) -> String {
     }
 }
 
-/// Returns the median of each side, and the median of the pairwise ratios.
-fn medians(pairs: &[(f64, f64)]) -> (f64, f64, f64) {
-    (
-        median(pairs.iter().map(|pair| pair.0)),
-        median(pairs.iter().map(|pair| pair.1)),
-        median(pairs.iter().map(|pair| pair.1 / pair.0)),
-    )
+/// Returns both figures and the ratio of the round with the median ratio. The medians of the two sides could come from
+/// different rounds, and then disagree with that ratio.
+fn median_round(pairs: &[(f64, f64)]) -> (f64, f64, f64) {
+    let mut rounds: Vec<_> = pairs.iter().map(|it| (it.0, it.1, it.1 / it.0)).collect();
+    rounds.sort_by(|one, other| one.2.total_cmp(&other.2));
+    let median = rounds.get(rounds.len() / 2).copied();
+    median.unwrap_or((f64::NAN, f64::NAN, f64::NAN))
 }
 
 /// Returns the median: the upper one for an even count, and NaN for no figures.
@@ -219,7 +219,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn row_shows_the_medians() {
+    fn row_shows_the_round_with_the_median_ratio() {
         let row = Row {
             measure: "SET".into(),
             better: Better::Higher,
@@ -233,7 +233,7 @@ mod tests {
         };
         assert_eq!(
             row.line(),
-            "| SET | 100.0 k | 180.0 k | **1.50** | higher | 1.50 2.00 1.00 | \
+            "| SET | 100.0 k | 150.0 k | **1.50** | higher | 1.50 2.00 1.00 | \
              2.00, 1.00, 0.50 | 5.00, 10.0, 2.00 |"
         );
     }
