@@ -6,6 +6,7 @@ use anyhow::{Context, Result};
 
 /// Path of a binary to test instead of the one of this build.
 const BINARY_VARIABLE: &str = "TANDEM_BINARY";
+const PREVIOUS_VARIABLE: &str = "TANDEM_PREVIOUS_BINARY";
 /// Cargo sets this when it runs a test of the package `tandem`.
 const CARGO_VARIABLE: &str = "CARGO_BIN_EXE_tandem";
 
@@ -14,4 +15,10 @@ pub fn path() -> Result<PathBuf> {
     let path = std::env::var_os(BINARY_VARIABLE).or_else(|| std::env::var_os(CARGO_VARIABLE));
     path.map(PathBuf::from)
         .with_context(|| format!("run this test with `cargo test`, or set {BINARY_VARIABLE}"))
+}
+
+/// Returns the path of the previous release's binary.
+pub fn previous() -> Result<PathBuf> {
+    let path = std::env::var_os(PREVIOUS_VARIABLE).map(PathBuf::from);
+    path.with_context(|| format!("set {PREVIOUS_VARIABLE} to the program of the previous release"))
 }

@@ -97,6 +97,13 @@ impl Instance {
         Ok(connection)
     }
 
+    /// Connects for reading. The replicas of a shard need `READONLY`, which other instances refuse.
+    pub fn connect_for_reading(self) -> Result<Connection> {
+        let mut connection = self.connect()?;
+        redis::cmd("READONLY").exec(&mut connection).ok();
+        Ok(connection)
+    }
+
     /// Sends one command on a connection of its own.
     pub fn ask<T: FromRedisValue>(self, words: &[&str]) -> Result<T> {
         command(words).query(&mut self.connect()?).with_context(|| {

@@ -21,6 +21,7 @@
 
 mod interface;
 mod record;
+mod upgrade;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,15 +1,14 @@
-//! Data with a past: strings that were overwritten or deleted over several checkpoints, and JSON documents.
+//! Data with a past: strings that were overwritten or deleted over several checkpoints, collections and documents.
 
 use std::ops::Range;
 
 use anyhow::{Context as _, Result, ensure};
-use redis::Connection;
 use serde_json::{Value, json};
 use tandem_e2e::cluster::deployed::HEAL_LIMIT;
 use tandem_e2e::cluster::wait_until;
-use tandem_e2e::story::Instance;
 use tandem_e2e::story::instance::command;
 use tandem_e2e::story::load::Load;
+use tandem_e2e::story::{Collections, Instance};
 
 const VALUE_BYTES: usize = 2000;
 const DOCUMENTS: usize = 20;
@@ -24,10 +23,11 @@ pub(crate) struct AgedData {
     /// Numbers of the strings that were deleted after the last round.
     deleted: Range<usize>,
     documents: Vec<Value>,
+    collections: Collections,
 }
 
 impl AgedData {
-    /// Writes this many strings and some documents to `writer`. All `instances` make a checkpoint after each round.
+    /// Writes this many strings and the other data to `writer`. All `instances` make a checkpoint after each round.
     pub(crate) fn write(
         prefix: &'static str,
         count: usize,
@@ -47,6 +47,7 @@ impl AgedData {
             ],
             deleted: count * 7 / 8..count,
             documents: (0..DOCUMENTS).map(document).collect(),
+            collections: Collections::write(prefix, writer)?,
         };
         for number in 0..DOCUMENTS {
             data.save_document(number, writer)?;
@@ -67,8 +68,20 @@ impl AgedData {
         Ok(data)
     }
 
+    /// Changes the documents and the collections. `name` must differ from that of each earlier change.
+    pub(crate) fn change(&mut self, name: &str, writer: Instance) -> Result<()> {
+        self.change_documents(name, writer)?;
+        self.collections.change(writer)
+    }
+
+    /// Waits until each instance has all changes.
+    pub(crate) fn check_changes(&self, instances: &[Instance]) -> Result<()> {
+        self.check_documents(instances)?;
+        self.collections.check(instances)
+    }
+
     /// Adds a member with this name to each document. Every second document is saved whole, and the others in part.
-    pub(crate) fn change_documents(&mut self, name: &str, writer: Instance) -> Result<()> {
+    fn change_documents(&mut self, name: &str, writer: Instance) -> Result<()> {
         let path = format!("$.changes.{name}");
         for number in 0..DOCUMENTS {
             let change = json!({"number": number, "tags": [name, "ü"]});
@@ -84,11 +97,10 @@ impl AgedData {
         Ok(())
     }
 
-    /// Waits until each instance has all documents in their latest form.
-    pub(crate) fn check_documents(&self, instances: &[Instance]) -> Result<()> {
+    fn check_documents(&self, instances: &[Instance]) -> Result<()> {
         for instance in instances {
             wait_until("the documents are as written", HEAL_LIMIT, || {
-                let mut connection = reader(*instance)?;
+                let mut connection = instance.connect_for_reading()?;
                 for (number, expected) in self.documents.iter().enumerate() {
                     let key = self.document_key(number);
                     let text: Option<String> =
@@ -110,7 +122,7 @@ impl AgedData {
     pub(crate) fn check_strings(&self, instances: &[Instance]) -> Result<()> {
         let keys = self.string_keys(self.rounds[0].keys.clone());
         for instance in instances {
-            let mut connection = reader(*instance)?;
+            let mut connection = instance.connect_for_reading()?;
             let mut values: Vec<Option<String>> = Vec::new();
             for batch in keys.chunks(BATCH) {
                 let found: Vec<Option<String>> =
@@ -161,7 +173,7 @@ impl AgedData {
         for instance in instances {
             wait_until("a checkpoint of the round", HEAL_LIMIT, || {
                 let found: Option<String> =
-                    command(&["GET", &key]).query(&mut reader(*instance)?)?;
+                    command(&["GET", &key]).query(&mut instance.connect_for_reading()?)?;
                 ensure!(
                     found.as_deref() == Some(round),
                     "{instance} is at {found:?}, not at {round}"
@@ -185,11 +197,4 @@ fn insist(writer: Instance, words: &[&str]) -> Result<()> {
     wait_until("an acknowledged write", HEAL_LIMIT, || {
         writer.ask::<()>(words)
     })
-}
-
-/// Connects for reading. The replicas of a shard need `READONLY`, which other instances refuse.
-fn reader(instance: Instance) -> Result<Connection> {
-    let mut connection = instance.connect()?;
-    redis::cmd("READONLY").exec(&mut connection).ok();
-    Ok(connection)
 }

@@ -102,18 +102,24 @@ pub(crate) fn fail_over(
     wait_until_mixed(stage, &pods, images).map(drop)
 }
 
-/// Waits until these upgraded pods no longer write JSON in the form of the previous release.
-pub(crate) fn wait_until_json_is_packed(stage: &Stage, pods: &[String]) -> Result<()> {
-    for pod in pods {
-        wait_until("JSON is packed", HEAL_LIMIT, || {
-            let log = stage.log(pod)?;
-            let last = log.lines().rfind(|line| line.contains("JSON is "));
-            ensure!(
-                last.is_some_and(|line| line.contains("packed from now on")),
-                "{pod} has logged {last:?}"
-            );
-            Ok(())
-        })?;
+/// Stops all instances of a group while `meanwhile` runs, and then restarts them on their volumes.
+pub(crate) fn lose_group(
+    stage: &Stage,
+    status: &FleetStatus,
+    slot: &str,
+    meanwhile: impl FnOnce() -> Result<()>,
+) -> Result<()> {
+    let members = status.members.iter().filter(|it| it.slot == slot);
+    let pods: Vec<&str> = members.map(|it| it.name.as_str()).collect();
+    ensure!(!pods.is_empty(), "there is no group {slot}");
+    // An instance that is only killed returns at once.
+    for pod in &pods {
+        stage.hang(pod)?;
     }
+    meanwhile()?;
+    for pod in &pods {
+        stage.kill(pod)?;
+    }
+    stage.says(format_args!("{pods:?} were away, and return"));
     Ok(())
 }

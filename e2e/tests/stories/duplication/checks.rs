@@ -2,11 +2,11 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use tandem_e2e::client::Client;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::load::Load;
-use tandem_e2e::story::{Story, Writers, scaled};
+use tandem_e2e::story::{Story, Writers, binary, scaled};
 use tandem_support::tier::assert_within;
 
 use super::site::{Site, ask};
@@ -139,9 +139,8 @@ fn a_record_may_take_longer_than_the_timeout_while_its_bytes_move() -> Result<()
 #[ignore = "needs TANDEM_PREVIOUS_BINARY"]
 fn clusters_are_upgraded_one_after_the_other() -> Result<()> {
     let story = Story::begin();
-    let previous = std::env::var_os("TANDEM_PREVIOUS_BINARY")
-        .context("set TANDEM_PREVIOUS_BINARY to the program of the previous release")?;
-    let start = |name, id| Site::start_binary(Some(previous.clone().into()), name, id, &[]);
+    let previous = binary::previous()?;
+    let start = |name, id| Site::start_binary(Some(previous.clone()), name, id, &[]);
     for order in [[0, 1], [1, 0]] {
         let mut sites = [start("east", 1)?, start("west", 2)?];
         sites[0].dial(&sites[1])?;

@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, ensure};
 use tandem_e2e::client::wait_for;
-use tandem_e2e::story::Story;
+use tandem_e2e::story::{Story, binary};
 use tandem_proto::status::duplication::DefinitionKind::{self, Functions, Users};
 
 use super::site::{Site, ask};
@@ -142,9 +142,8 @@ fn a_read_only_copy_cannot_change_the_users_of_its_source() -> Result<()> {
 #[ignore = "needs TANDEM_PREVIOUS_BINARY"]
 fn the_previous_release_connects_to_a_cluster_with_an_initial_writer_and_sharing() -> Result<()> {
     let _story = Story::begin();
-    let previous = std::env::var_os("TANDEM_PREVIOUS_BINARY")
-        .context("set TANDEM_PREVIOUS_BINARY to the program of the previous release")?;
-    let east = Site::start_binary(Some(previous.into()), "east", 1, &[])?;
+    let previous = binary::previous()?;
+    let east = Site::start_binary(Some(previous), "east", 1, &[])?;
     let west = Site::start("west", 2, &[])?;
     east.dial(&west)?;
     west.run("DUP SHARE east USERS FUNCTIONS")?;

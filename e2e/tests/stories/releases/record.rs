@@ -49,7 +49,8 @@ const SWAPPED_QUERY: &str =
 /// For `tandem local`, which must not fail over because the machine is busy.
 pub(super) const TIMEOUT_FACTOR: u64 = 10;
 
-/// Fills collections beyond 64 KiB, the size from which they are stored in pages, and writes a string with a stub.
+/// Fills collections beyond 64 KiB, the size from which every type is stored in pages, and writes a string with a stub.
+/// The last hash has pages only because it exceeds 4 KiB.
 const LIBRARY: &str = "#!lua name=%
 redis.register_function('%_fill', function(keys)
   for i = 1, 400 do
@@ -59,6 +60,9 @@ redis.register_function('%_fill', function(keys)
     redis.call('SADD', keys[3], element)
     redis.call('ZADD', keys[4], i, element)
     redis.call('XADD', keys[5], i, 'f', element)
+  end
+  for i = 1, 50 do
+    redis.call('HSET', keys[7], 100 - i, string.rep('.', 200))
   end
   redis.call('SET', keys[6], string.rep('.', 600))
 end)

@@ -110,14 +110,14 @@ impl Partition {
     }
 }
 
-/// Waits for more writes to each partition, and changes its documents and reads them back.
+/// Waits for more writes to each partition, and changes its data and reads it back.
 fn go_on(shards: &Shards<'_>, partitions: &mut [Partition], change: &str) -> Result<()> {
     for partition in partitions {
         partition.writers.wait_for_more(SOME)?;
         let writer = shards.writer(partition.shard)?;
-        partition.data.change_documents(change, writer)?;
+        partition.data.change(change, writer)?;
         let instances = shards.instances(partition.shard)?;
-        partition.data.check_documents(&instances)?;
+        partition.data.check_changes(&instances)?;
     }
     Ok(())
 }
@@ -186,8 +186,7 @@ fn upgrade(stage: &Stage) -> Result<()> {
         all_run(stage, SERVERS, current)
     })?;
     volumes::check_small(stage, &pods)?;
-    mixed::wait_until_json_is_packed(stage, &pods)?;
-    go_on(&shards, &mut partitions, "packed")?;
+    go_on(&shards, &mut partitions, "upgraded")?;
     for partition in partitions {
         partition.check(&shards)?;
     }
