@@ -14,7 +14,7 @@ start_cluster() {
     # shellcheck disable=SC2034 # .ci/tests.sh reads it
     TARGETS=(--features cluster "${@/#/--test=}")
     list_ignored
-    link_static_program
+    make_static_program
     trap 'timeout 120 e2e/cluster/down' EXIT
     # The first `up` downloads packages, and builds the volume provisioner.
     retry timeout 900 e2e/cluster/up
@@ -49,7 +49,7 @@ step_cluster() {
 step_stories() {
     local part=${TANDEM_PART:-1/1}
     [[ $part =~ ^[1-9][0-9]*/[1-9][0-9]*$ && ${part%/*} -le ${part#*/} ]] || fail "TANDEM_PART must be like 2/6, not '$part'"
-    optimise
+    optimise_program
     (cd e2e/porcupine && retry go mod download)
     start_cluster cluster charts
     # All parts must count the stories in the same order.
@@ -63,7 +63,7 @@ step_stories() {
 
 step_upgrades() {
     local previous
-    optimise
+    optimise_program
     previous=$(git describe --tags --abbrev=0 --match 'v*' HEAD^ 2>/dev/null) || previous=$LAST_UNTAGGED_RELEASE
     install_from_debian jq jq
     echo "the previous release is $previous"
@@ -71,9 +71,10 @@ step_upgrades() {
     git archive "$previous" | tar --extract --directory "$WORK/previous"
     CARGO_TARGET_DIR=$WORK/previous/target "$WORK/previous/e2e/cluster/image" \
         --name tandem:previous --out "$WORK/previous.tar" --no-load
+    TARGETS=(--test stories)
+    list_ignored
     TANDEM_PREVIOUS_BINARY=$(find "$WORK/previous/target" -path '*/debug/tandem' -type f) \
-        cargo_test --test stories -- --ignored clusters_are_upgraded 2>&1 | record
-    expect_passed 1
+        run_stories 'reason == "needs TANDEM_PREVIOUS_BINARY"'
     rm -rf "$WORK/previous"
     start_cluster cluster
     timeout 300 e2e/cluster/image --load "$WORK/previous.tar"
@@ -81,7 +82,7 @@ step_upgrades() {
 }
 
 step_driver() {
-    optimise
+    optimise_program
     start_cluster cluster
     TANDEM_DRIVER_MINUTES=${TANDEM_DRIVER_MINUTES:-60} run_stories 'name ~ /^driver::/'
 }

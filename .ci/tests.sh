@@ -29,8 +29,14 @@ optimise() {
     export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/optimised
 }
 
-# Links `$PROGRAM` statically, as in the image. Only the last crate of the tests' build is compiled again.
-link_static_program() {
+# Like `optimise`, for steps whose time is spent in the program, and not in the tests.
+optimise_program() { [ "${TANDEM_BINARY-}" ] || optimise; }
+
+# Sets `$PROGRAM` to the given program, or links one statically, as in the image. Only the last crate of the tests' build
+# is compiled again.
+make_static_program() {
+    PROGRAM=${TANDEM_BINARY-}
+    [ -z "$PROGRAM" ] || return 0
     cargo rustc --locked "${BUILD_OPTIONS[@]}" --package tandem --bin tandem -- -C target-feature=+crt-static
     PROGRAM=$CARGO_TARGET_DIR/static/tandem
     install -D "$CARGO_TARGET_DIR/debug/tandem" "$PROGRAM"
@@ -105,13 +111,17 @@ install_gate_tools() {
     unpack_from_debian promtool prometheus -- promtool
 }
 
+install_kvrocks() {
+    install_from_conda kvrocks=2.14 --
+    export TANDEM_KVROCKS_SERVER=$TOOLS/kvrocks/bin/kvrocks
+}
+
 # Installs what the tests of `BEFORE_RELEASE` need in addition.
 install_release_tools() {
     install_from_conda seaweedfs=4.18 -- bin/weed
     install_from_npm azurite azurite@3.35.0
     link_programs "$TOOLS/azurite" node_modules/.bin/azurite-blob
-    install_from_conda kvrocks=2.14 --
-    export TANDEM_KVROCKS_SERVER=$TOOLS/kvrocks/bin/kvrocks
+    install_kvrocks
     install_from_debian iptables iptables-restore
     (cd e2e/porcupine && retry go mod download)
 }
@@ -134,7 +144,7 @@ step_clients() {
     local status=0
     install_from_debian strace strace
     install_from_debian iproute2 ip
-    link_static_program
+    make_static_program
     e2e/static/run "$PROGRAM" || status=1
     LANGUAGES=python e2e/clients/run "$PROGRAM" server 2>&1 | tee "$WORK/clients.log" || status=1
     return $status
@@ -177,11 +187,11 @@ step_valgrind() {
 
 step_libraries() {
     local status=0
-    optimise
+    optimise_program
     install_from_debian redis-tools redis-benchmark
     install_from_debian chromium chromium
     install_from_debian maven mvn
-    link_static_program
+    make_static_program
     e2e/clients/run "$PROGRAM" server 2>&1 | tee "$WORK/clients.log" || status=1
     e2e/guided/train "$PROGRAM" 200 || status=1
     e2e/page/run "$PROGRAM" || status=1
