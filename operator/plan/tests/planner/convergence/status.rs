@@ -85,7 +85,7 @@ impl World {
             rw: None,
             contacts: Box::default(),
             conflicts: None,
-            sites: None,
+            sites: Some(Box::default()),
             expects_late_writes: None,
             writes_set_aside_ms: None,
             can_vote: true,
