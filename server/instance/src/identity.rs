@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tandem_link::election::MemoryFile;
 use tandem_link::neighbours::Neighbour;
 use tandem_link::role::Appointment;
-use tandem_merge::Origin;
+use tandem_merge::{Origin, Stamp};
 use tandem_proto::status::{Role, Route};
 use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
 use tandem_store::checked_json;
@@ -168,6 +168,10 @@ pub struct Meta {
     /// Whether no instance of release 0.1.0 is expected in the data set. The files of that release lack it.
     #[serde(default)]
     pub is_upgraded: bool,
+    /// Outside of shards, stored settings from before this time do not apply. `None` in a file that release 0.2.0 has
+    /// written last. That release ignores such settings, so they may have been revoked while it ran.
+    #[serde(default)]
+    pub settings_begin: Option<Stamp>,
     /// Whether the instance has made a promise in quorum mode. If `quorum.json` is missing, it was lost.
     #[serde(default)]
     pub has_promised: bool,

@@ -146,6 +146,7 @@ impl Instance {
         let quorum = quorum.without(omitted_rule());
         let quorum = Arc::new(quorum);
         let clock = InstanceClock::begin(machine.clocks, meta.clock.as_ref(), ms_of(latest));
+        meta.settings_begin.get_or_insert_with(|| clock.now());
         let routing = Routing::resume(meta.instance_id.clone(), meta.route.clone());
         let listed = config.sync_voters.clone();
         let instance = Arc::new(Self {
@@ -509,6 +510,7 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         unfinished_resync: false,
         may_evict: store.selectable().all(|one| one.cells.keys() == 0),
         is_upgraded: true,
+        settings_begin: Some(0),
         route: None,
         has_promised: false,
         deployment: None,

@@ -2,6 +2,7 @@
 
 use super::definitions::Definitions;
 use crate::state::server::Server;
+use tandem_merge::Stamp;
 use tandem_proto::StoredDatabase;
 
 /// Replaces the libraries and users with those of an old shard that runs an earlier release.
@@ -27,4 +28,12 @@ pub(super) fn are_left_over(server: &Server, stored: &Definitions) -> bool {
     };
     let mut owned = layout.assignment.map.owned_by(layout.assignment.shard);
     owned.next().is_none() && may_replace(server)
+}
+
+/// Returns the time before which stored settings are void. Shards have applied theirs in release 0.2.0 too.
+pub(super) fn settings_begin(server: &Server) -> Stamp {
+    if server.instance.shards.is_enabled() {
+        return 0;
+    }
+    server.instance.meta().settings_begin.unwrap_or(0)
 }

@@ -8,7 +8,7 @@ use super::definitions::{Definitions, KEYS, Kind};
 use super::earlier;
 use crate::auth::hashes;
 use crate::state::server::Server;
-use crate::state::sharing::{Applied, Fields, SHARED_SETTINGS};
+use crate::state::sharing::{Applied, Fields, SHARED_SETTINGS, Start};
 use anyhow::{Context as _, Result, anyhow, ensure};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -225,7 +225,7 @@ fn is_current(server: &Server) -> bool {
         return false;
     };
     let has_changed = match &applied.watches[..] {
-        [] => applied.begun.is_none() || server.instance.store.get(SYSTEM).is_some(),
+        [] => applied.start.is_none() || server.instance.store.get(SYSTEM).is_some(),
         watches => watches.iter().any(|it| it.load(Ordering::Relaxed)),
     };
     let lacks_stamps = applied.digest.is_empty() && is_stamping(server);
@@ -282,7 +282,10 @@ fn update(
     let mut applied = server.sharing.applied.lock();
     let edits = std::mem::take(&mut *server.sharing.edits.lock());
     let now = instance.clock.now();
-    applied.begun.get_or_insert(now);
+    applied.start.get_or_insert_with(|| Start {
+        time: now,
+        settings_begin: earlier::settings_begin(server),
+    });
     let stores_edits = !edits.is_empty() && is_unsharded_primary(server);
     if stores_edits {
         instance.store.open_stored(SYSTEM)?;
@@ -400,9 +403,12 @@ fn apply_settings(server: &Server, stored: &Definitions, applied: &mut Applied) 
     effect
 }
 
-/// Whether the configuration takes precedence over a setting from this time, which it does up to the start.
+/// Whether the configuration takes precedence over a setting from this time, which it does up to the start. Over one
+/// from before a rollback, it does so even without naming the key.
 fn is_overridden(config: &Config, applied: &Applied, key: &str, time: Stamp) -> bool {
-    config.named.contains(key) && Some(time) < applied.begun
+    applied.start.is_some_and(|start| {
+        time < start.settings_begin || (config.named.contains(key) && time < start.time)
+    })
 }
 
 fn is_unsharded_primary(server: &Server) -> bool {

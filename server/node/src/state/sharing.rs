@@ -72,13 +72,23 @@ pub(crate) struct Applied {
     /// Equal in all shards that have the same definitions.
     pub(crate) digest: String,
     pub(crate) scripts: Vec<Vec<u8>>,
-    /// The time of the start, and of each setting's last change.
-    pub(crate) begun: Option<Stamp>,
+    /// `None` before the first time.
+    pub(crate) start: Option<Start>,
+    /// The time of each setting's last change.
     pub(crate) settings: BTreeMap<&'static str, Stamp>,
     /// Whether the configuration overrides a stored setting.
     pub(crate) has_overridden: bool,
     /// The last record that this instance has written for them.
     pub(crate) receipt: Option<Receipt>,
+}
+
+/// The times that decide whether a stored setting applies.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Start {
+    /// The configuration takes precedence over earlier settings.
+    pub(crate) time: Stamp,
+    /// Earlier settings are from before a rollback.
+    pub(crate) settings_begin: Stamp,
 }
 
 #[derive(Debug, Default)]

@@ -3,6 +3,9 @@
 use crate::elections::{await_group, prepare, start};
 use crate::quorum::{group, promote, write_alone};
 use crate::support::{Site, until};
+use std::sync::Arc;
+use tandem_instance::identity::MetaFile;
+use tandem_store::disk::RealDisk;
 
 const EVENTS: &str = "CONFIG GET notify-keyspace-events";
 
@@ -84,6 +87,32 @@ fn a_setting_that_the_configuration_has_overridden_does_not_return() {
     sites[1]
         .client()
         .expect(&[("CONFIG GET timeout", "[timeout 0]")]);
+}
+
+#[test]
+fn a_setting_from_before_a_rollback_does_not_return() {
+    let mut sites = start(prepare::<3>());
+    sites[0].client().ok(&["CONFIG", "SET", "timeout", "900"]);
+    for site in &sites {
+        await_reply(site, "CONFIG GET timeout", "[timeout 900]");
+    }
+    sites.iter_mut().rev().for_each(Site::end);
+    for site in &sites {
+        // Release 0.2.0 writes the file without the fields that it does not know.
+        let mut meta = site.identity();
+        meta.settings_begin = None;
+        let file = MetaFile::new(Arc::new(RealDisk), &site.directory());
+        file.store(&meta).expect("stored");
+    }
+    sites.iter_mut().for_each(Site::begin);
+    await_group(&sites);
+    promote(&sites[0]);
+    sites[0].client().ok(&["CONFIG", "SET", "maxclients", "99"]);
+    for site in &sites {
+        await_reply(site, "CONFIG GET maxclients", "[maxclients 99]");
+        site.client()
+            .expect(&[("CONFIG GET timeout", "[timeout 0]")]);
+    }
 }
 
 #[test]
