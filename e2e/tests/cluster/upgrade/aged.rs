@@ -86,7 +86,8 @@ impl<'a, K: Deployable> Deployment<'a, K> {
         Ok(())
     }
 
-    /// Loses each of several sites in turn. The next one is changed meanwhile.
+    /// Loses each of several sites in turn. The next one is changed meanwhile. The operator may upgrade the pods that
+    /// have failed, so a site can return with either release.
     fn lose_each(&mut self) -> Result<()> {
         let count = self.sites.len();
         if count == 1 {
@@ -97,6 +98,7 @@ impl<'a, K: Deployable> Deployment<'a, K> {
             let lost = &self.sites[index];
             let other = self.sites[(index + 1) % count].service;
             let status = lost.deployed.wait_until_ready()?;
+            mixed::check_mixed(self.resources.iter().map(|it| it.stage()))?;
             mixed::lose_group(lost.deployed.stage(), &status, lost.slot, || {
                 let is_noticed = |now: &FleetStatus| !now.holds("Ready");
                 lost.deployed
@@ -161,7 +163,6 @@ fn upgrade<K: Deployable>(
         mixed::fail_over(stage, images, || deployed.status())?;
         all.go_on()?;
         all.lose_each()?;
-        mixed::wait_until_mixed(stage, &pods, images)?;
         finish_update(deployed, current)?;
         all.go_on()?;
     }

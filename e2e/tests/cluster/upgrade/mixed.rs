@@ -1,5 +1,6 @@
 //! A rolling update that is held after its first instance, so that two releases run side by side.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
@@ -11,6 +12,8 @@ use tandem_e2e::cluster::clients::pace;
 use tandem_e2e::cluster::deployed::{HEAL_LIMIT, master, member};
 use tandem_e2e::cluster::{Stage, wait_until};
 use tandem_e2e::story::ledger::Pace;
+
+use super::SERVERS;
 
 /// Returns the `maintenance` with which an update replaces one instance and then waits.
 pub(crate) fn held() -> Value {
@@ -66,6 +69,18 @@ pub(crate) fn wait_until_mixed(
         stage.says(format_args!("the releases are mixed: {running:?}"));
         Ok(upgraded)
     })
+}
+
+/// Checks that the servers in these namespaces do not all run the same release.
+pub(crate) fn check_mixed<'a>(stages: impl Iterator<Item = &'a Stage>) -> Result<()> {
+    let mut pods = Vec::new();
+    for stage in stages {
+        pods.extend(stage.list::<Pod>(SERVERS)?);
+    }
+    let specs = pods.iter().filter_map(|pod| pod.spec.as_ref());
+    let images: BTreeSet<_> = specs.map(|spec| &spec.containers[0].image).collect();
+    ensure!(images.len() == 2, "the servers run {images:?}");
+    Ok(())
 }
 
 /// Kills the primary of a group that has both releases, and waits until the resource has healed and is still mixed.
