@@ -11,7 +11,6 @@ LAST_UNTAGGED_RELEASE=9b2ca238
 start_cluster() {
     install_helm
     install_cluster_programs
-    # shellcheck disable=SC2034 # .ci/tests.sh reads it
     TARGETS=(--features cluster "${@/#/--test=}")
     list_ignored
     make_static_program
@@ -71,6 +70,7 @@ step_upgrades() {
     git archive "$previous" | tar --extract --directory "$WORK/previous"
     CARGO_TARGET_DIR=$WORK/previous/target "$WORK/previous/e2e/cluster/image" \
         --name tandem:previous --out "$WORK/previous.tar" --no-load
+    # shellcheck disable=SC2034 # .ci/tests.sh reads it
     TARGETS=(--test stories)
     list_ignored
     TANDEM_PREVIOUS_BINARY=$(find "$WORK/previous/target" -path '*/debug/tandem' -type f) \
