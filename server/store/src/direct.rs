@@ -12,7 +12,7 @@
 use std::collections::VecDeque;
 use std::io;
 use std::os::fd::BorrowedFd;
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, Weak, mpsc};
 use std::time::{Duration, Instant};
 
 use lsm_tree::TableId;
@@ -240,7 +240,7 @@ impl<W: Send + Sync + 'static> Job<W> {
 }
 
 /// Runs lookups on the threads of the readers. Each holds the waiter until it has ended.
-pub(crate) fn start_on_threads<W: Send + Sync + 'static>(
+fn start_on_threads<W: Send + Sync + 'static>(
     tree: &Arc<Tree>,
     lookups: Vec<Lookup>,
     waiter: &Arc<W>,
@@ -255,6 +255,13 @@ pub(crate) fn start_on_threads<W: Send + Sync + 'static>(
     };
     tree.readers()
         .start(lookups.into_iter().map(task).collect());
+}
+
+/// Runs lookups on the threads of the readers, and waits until all have ended.
+pub(crate) fn await_on_threads(tree: &Arc<Tree>, lookups: Vec<Lookup>) {
+    let (sender, ended) = mpsc::channel::<()>();
+    start_on_threads(tree, lookups, &Arc::new(sender));
+    ended.recv().ok();
 }
 
 #[cfg(test)]

@@ -7,11 +7,11 @@
 //! last one from the tree's caches, as the command would, and reads those that they lead to.
 
 use super::{Cells, is_replacement};
-use crate::direct::{DirectReader, start_on_threads};
+use crate::direct::{DirectReader, await_on_threads};
 use crate::hash::{hash_key, slice_of, stripe_of};
 use crate::tree::{Lookup, ReadScope, RowKey};
 use smallvec::{SmallVec, smallvec};
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 use std::time::Duration;
 use tandem_merge::{
     CellId, Effect, EffectReader, Kind, MissingPages, PageId, RecordHeader, Wanted, score,
@@ -99,9 +99,7 @@ impl Cells {
             if rows.len() <= 1 {
                 return;
             }
-            let (sender, ended) = mpsc::channel::<()>();
-            start_on_threads(&self.tree(), rows, &Arc::new(sender));
-            ended.recv().ok();
+            await_on_threads(&self.tree(), rows);
             if !round.has_more() {
                 return;
             }

@@ -105,12 +105,13 @@ impl Cells {
                     self.taken.lock().push((id, changes));
                 }
                 for (span, key, mut state) in detach_sorted(&mut spans, &mut arena) {
-                    if span.was_paged {
-                        let old_bytes = leaves.replace(scope, tree, span.hash, &key)?;
-                        if span.paged.is_none() {
-                            let removal_bytes = old_bytes as u64 / BYTES_PER_TOMBSTONE_BYTE;
-                            run_bytes = run_bytes.saturating_add(removal_bytes);
-                        }
+                    if span.was_paged && span.paged.is_none() && bytes_max.is_some() {
+                        // The tombstones of its pages count towards the limit.
+                        let old_bytes = leaves.replace_now(scope, tree, span.hash, &key)?;
+                        let removal_bytes = old_bytes as u64 / BYTES_PER_TOMBSTONE_BYTE;
+                        run_bytes = run_bytes.saturating_add(removal_bytes);
+                    } else if span.was_paged {
+                        leaves.replace(span.hash, &key);
                     }
                     if let Some(object) = &span.paged {
                         state = Some(leaves.encode(tree, span.hash, &key, object));
@@ -143,7 +144,7 @@ impl Cells {
             })?;
             stubs.write(sink)?;
             index_state = Some(index.write(sink)?);
-            leaves.write(sink, &self.snapshots)?;
+            leaves.write(scope, tree, sink, &self.snapshots)?;
             seal()
         });
         self.snapshots.release();

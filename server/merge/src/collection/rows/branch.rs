@@ -117,6 +117,11 @@ pub struct Subtree {
 }
 
 impl Subtree {
+    /// Whether it is a single leaf.
+    pub fn is_leaf(&self) -> bool {
+        self.branch.is_none()
+    }
+
     /// Reads the subtrees directly below. A leaf has none, and is not read. The loader reports a failure.
     pub fn read_children(&self) -> Vec<Self> {
         let children = self.branch.as_ref().and_then(|branch| branch.read());

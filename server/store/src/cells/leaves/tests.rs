@@ -5,6 +5,7 @@ use crate::database::Database;
 use crate::hash::hash_key;
 use crate::log::LogError;
 use crate::lsn::AtomicLsn;
+use crate::readers::Way;
 use crate::resync::Mode;
 use crate::resync::tests::world::{
     Resync, Site, assert_no_page_is_lost_or_leaked, checkpoint, digest, name, unload_all,
@@ -13,6 +14,7 @@ use crate::tree::{RowKey, Tree};
 use fastrand::Rng;
 use lsm_tree::Slice;
 use std::sync::Arc;
+use std::time::Duration;
 use tandem_merge::{Draft, Kind, PageId, Side, is_leaf};
 
 const KEY: &[u8] = b"key-1";
@@ -93,6 +95,28 @@ fn a_change_and_a_rename_read_no_page_of_another_path() {
     site.command(|draft| assert!(draft.refer(KEY, b"key-2", true)));
     checkpoint(&site.database);
     assert_eq!(site.database.damage(), None);
+}
+
+#[test]
+fn on_a_slow_disk_a_checkpoint_reads_the_replaced_pages_in_parallel() {
+    const KEYS: u64 = 20;
+    let keys = || (0..KEYS).map(|number| name(number).into_bytes());
+    let mut site = Site::new(1, 1).write_as_master();
+    for key in keys() {
+        site.command(|draft| (0..ELEMENTS).for_each(|number| put(draft, &key, Kind::List, number)));
+    }
+    checkpoint(&site.database);
+    unload_all(&site.database);
+    for key in keys() {
+        site.command(|draft| put(draft, &key, Kind::List, ELEMENTS));
+    }
+    let readers = Arc::clone(site.database.cells.tree().readers());
+    readers.note(Duration::from_secs(1));
+    let before = readers.count_of(Way::Threaded);
+    checkpoint(&site.database);
+    // The root of each key, and one inner page.
+    assert_eq!(readers.count_of(Way::Threaded) - before, 2 * KEYS);
+    assert_no_page_is_lost_or_leaked(&site.database);
 }
 
 #[test]
