@@ -34,10 +34,27 @@ fn own_mounts() -> Result<&'static [&'static str]> {
 /// Configures a server to keep its data on a small private file system, which disappears with the process.
 pub(crate) fn on_small_disk(server: &mut Server) -> Result<()> {
     std::fs::create_dir_all(server.data())?;
-    let script = format!(
-        "mount -t tmpfs -o size={DISK_MEGABYTES}m tmpfs '{}' && exec \"$@\"",
-        server.data().display()
-    );
+    run_after(server, &mount_command(&server.data()))
+}
+
+/// Configures a server to start with a copy of its data on such a file system, which the ballast has filled.
+fn on_full_disk(server: &mut Server) -> Result<()> {
+    let mount = mount_command(&server.data());
+    let data = server.data().display().to_string();
+    let fill = format!("! cat /dev/zero >'{data}/ballast'");
+    // The working directory stays below the mount.
+    let script = format!("(cd '{data}' && {mount} && cp -R . '{data}') && {fill}");
+    run_after(server, &script)
+}
+
+fn mount_command(directory: &Path) -> String {
+    let directory = directory.display();
+    format!("mount -t tmpfs -o size={DISK_MEGABYTES}m tmpfs '{directory}'")
+}
+
+/// Configures a server to start in a mount namespace of its own, after a shell command.
+fn run_after(server: &mut Server, command: &str) -> Result<()> {
+    let script = format!("{command} && exec \"$@\"");
     let mut words = own_mounts()?.to_vec();
     words.extend(["sh", "-c", &script, "sh"]);
     server.run_under(&words);
@@ -168,6 +185,34 @@ fn a_volume_that_the_data_has_filled_is_freed_by_a_flush() -> Result<()> {
             .filter(|it| status.writable && it.free_bytes > it.total_bytes / 4 * 3)
             .map(drop))
     })
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn a_start_without_a_free_byte_names_the_remedy_and_one_more_megabyte_is_enough() -> Result<()> {
+    let _story = Story::begin();
+    let mut server = Server::start(&[])?;
+    let instance = server.instance();
+    let before = Load::new("before", 0..2000);
+    before.write(instance, 2)?;
+    server.kill();
+    on_full_disk(&mut server)?;
+    server.start_again()?;
+
+    before.check(instance, &[])?;
+    let flushed = instance.ask::<()>(&["FLUSHALL"]);
+    let refusal = format!("{:#}", flushed.err().context("no record fits")?);
+    ensure!(
+        refusal.contains("MISCONF") && refusal.contains("enlarge"),
+        refusal
+    );
+    let ballast = File::options().write(true).open(ballast(&server))?;
+    ballast.set_len(ballast.metadata()?.len() - (1 << 20))?;
+    wait_for("a flush", TIMEOUT, || {
+        instance.ask::<()>(&["FLUSHALL"]).map(Some)
+    })?;
+    ensure!(instance.keys()? == 0);
+    Ok(())
 }
 
 #[test]

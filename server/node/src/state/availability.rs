@@ -62,6 +62,11 @@ impl Server {
                 return Err(Refusal::new(Code::ReadOnly, text));
             }
             _ if self.instance.is_managed() => "this instance waits for its role",
+            // It could not store its new origin at the start.
+            StoredRole::Writer if self.instance.is_short_of_space() => {
+                let text = "no space left to resume the role of primary; enlarge the volume, or remove other files from it";
+                return Err(Refusal::fixed(Code::Misconf, text));
+            }
             _ => {
                 "this instance waits for its role; write to the primary, or promote it \
                  with SLAVEOF NO ONE"
