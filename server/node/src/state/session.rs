@@ -181,6 +181,19 @@ impl Session {
         }
     }
 
+    /// Whether a pause still keeps its postponed command from another attempt.
+    pub fn stays_paused(&self, server: &Server) -> bool {
+        let paused = self.paused(server);
+        paused.is_some() && paused >= self.awaited.pause
+    }
+
+    /// Notes that a pause delays the current command. A `MOVE` that has copied nothing begins again afterwards, so that
+    /// its own pause does not last as long.
+    pub fn wait_for_pause(&mut self, paused: Paused) {
+        self.awaited.pause = Some(paused);
+        self.moving.take_if(|it| it.copied.is_none());
+    }
+
     /// Applies the swaps of databases since the last command. `MIGRATE` ends in the database in which it began.
     #[inline]
     pub fn follow_swaps(&mut self, server: &Server) {

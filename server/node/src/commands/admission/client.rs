@@ -89,6 +89,7 @@ impl Caller for Client {
         if let Some(paused) = context.session.paused(context.server)
             && pause::has_to_wait(context, paused, request)
         {
+            context.session.wait_for_pause(paused);
             return Err(Denial::Postponed);
         }
         if context.turn.quorum.gate != Gate::Open && spec.shows_data(request.args) {

@@ -17,13 +17,18 @@ pub(super) fn has_to_wait(context: &mut Context<'_>, paused: Paused, request: Re
         Paused::All => {
             !spec.flags.contains(Flags::ADMIN) && !spec.rules.contains(Rules::WHILE_PAUSED)
         }
-        Paused::Data => spec.shows_data(request.args),
+        // `CLIENT PAUSE` would stop a `MOVE` halfway, and so prolong its pause.
+        Paused::Data => spec.shows_data(request.args) || is_client_pause(request),
         Paused::Writes => false,
     };
     waits_as_read
         || runs_any(context.session, request, |one| {
             waits_as_write(context.server, one, context.turn)
         })
+}
+
+fn is_client_pause(request: Request<'_>) -> bool {
+    request.spec().id == CommandId::Client && request.named.is_one_of(&["pause"])
 }
 
 /// Whether a request runs a command that passes `test`. A command of a transaction runs at `EXEC`, not when it is

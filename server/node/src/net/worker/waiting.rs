@@ -37,13 +37,14 @@ impl Worker {
                 let judge =
                     |doubt| tenure.judge(doubt, session.writer.has_left, self.stalls.now_ms());
                 let needs_majority = session.awaited.majority_since_ms.is_some();
-                if session.paused(&self.server).is_some()
+                if session.stays_paused(&self.server)
                     || self.server.instance.service() == Service::Delayed
                     || (needs_majority && self.turn.quorum.gate == Gate::Waiting)
                     || session.writer.doubt.map(judge) == Some(WriteVerdict::Wait)
                 {
                     park(&mut self.parked, connection, index);
                 } else {
+                    connection.session.awaited.pause = None;
                     connection.hold = Hold::Open;
                     self.again.push(index);
                 }

@@ -6,6 +6,7 @@ use crate::feed::follower;
 use crate::feed::outlet::Outlet;
 use crate::notify::tracking::{Mailbox, Tracking};
 use crate::state::detached::Detached;
+use crate::state::pause::Paused;
 use crate::state::rate_limits::Penalty;
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -91,6 +92,8 @@ pub struct Awaited {
     pub stake: Stake,
     /// Uptime since which the current command has waited for a majority, without having run.
     pub majority_since_ms: Option<u64>,
+    /// The pause that has delayed the current command. A lesser one may let it run.
+    pub pause: Option<Paused>,
     /// LSN of the client's own change of users, which has to take effect before its next command.
     pub user_change: Option<Lsn>,
     /// Set while the current command runs on a copy of its key.

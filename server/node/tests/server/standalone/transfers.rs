@@ -4,6 +4,7 @@ use super::pair_by_command;
 use crate::quorum::{cut_links, group, send_alone, shorten_timeout};
 use crate::support::{Site, assert_error, converged, until};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 use tandem_proto::StoredDatabase;
 
 #[test]
@@ -55,6 +56,27 @@ fn no_client_sees_a_moving_key_twice() {
         is_over.store(true, Ordering::SeqCst);
         assert_eq!(replies, ["1"; 100]);
     });
+}
+
+#[test]
+fn a_pause_of_writes_during_a_move_delays_no_read() {
+    let [primary, _second, _third] = group(&[]);
+    let [mut mover, mut pauser, mut reader] = [(); 3].map(|()| primary.client());
+    mover.ok(&["SET", "key", "1"]);
+    for round in 0..100 {
+        mover.line(&format!("SELECT {}", round % 2));
+        mover.ask_line(&format!("MOVE key {}", (round + 1) % 2));
+        // The pause meets each step of the move in some round.
+        std::thread::sleep(Duration::from_micros(20 * round));
+        reader.ask_line("GET other");
+        pauser.ok(&["CLIENT", "PAUSE", "600000", "WRITE"]);
+        assert_eq!(reader.next_line(), "nil");
+        reader.send(b"MULTI\r\nSELECT 0\r\nEXISTS key\r\nSELECT 1\r\nEXISTS key\r\nEXEC\r\n");
+        let seen = (0..6).map(|_| reader.next_line()).last().unwrap();
+        assert!(seen == "[OK 1 OK 0]" || seen == "[OK 0 OK 1]", "{seen}");
+        pauser.ok(&["CLIENT", "UNPAUSE"]);
+        assert_eq!(mover.next_line(), "1");
+    }
 }
 
 #[test]
