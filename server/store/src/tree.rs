@@ -72,9 +72,8 @@ pub(crate) use summary::Summary;
 pub use supply::PageSupply;
 pub(crate) use time_index::{IndexEdits, IndexKey, IndexRow, read_due};
 
-use crate::counts::Counts;
+use crate::counts::CountsAhead;
 use crate::disk::{Disk, RealDisk, Space};
-use crate::hash::SliceId;
 use crate::readers::Readers;
 use compaction::Scheduler;
 use files::Files;
@@ -84,7 +83,7 @@ use lsm_tree::Slice;
 use lsm_tree::table::filter::standard_bloom::Builder;
 use row_key::HASH_BYTES;
 use rows::{Purpose, Rows};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
@@ -108,8 +107,7 @@ pub struct Tree {
     /// False if an earlier build has written to a tree with stubs. They are then neither used nor written.
     keeps_stubs: AtomicBool,
     index: Mutex<index_state::IndexState, order::Innermost>,
-    /// The changes that failed runs have counted, but that the tree does not have. A partial run may leave them out.
-    pub(crate) counts_ahead: Mutex<BTreeMap<SliceId, Counts>, order::Innermost>,
+    pub(crate) counts_ahead: Mutex<CountsAhead, order::Innermost>,
     /// Number of ingested runs.
     version: AtomicU64,
     health: Arc<Health>,

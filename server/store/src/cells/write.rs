@@ -20,7 +20,6 @@ use crate::span::Span;
 use crate::stripe::{Changes, LARGE_BYTES, Stripe, begin_flush};
 use crate::tree::{IndexEdits, ReadScope, Stubs, Summary, Tree, read_due};
 use lsm_tree::Slice;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::Origins;
@@ -76,7 +75,6 @@ impl Cells {
         let mut extent = Extent::Whole;
         let mut index_state = None;
         let mut ahead = tree.counts_ahead.lock().clone();
-        let mut still_ahead = BTreeMap::<SliceId, Counts>::new();
         let result = tree.ingest(|scope, sink| {
             let mut stubs = Stubs::new(tree, self.large_bytes / STUB_DIVISOR);
             let mut index = IndexEdits::new(tree);
@@ -86,16 +84,14 @@ impl Cells {
             for id in SliceId::all() {
                 if bytes_max.is_some_and(|max| run_bytes >= max) && self.skip(id) {
                     extent = Extent::Part;
-                    still_ahead.extend(ahead.get_key_value(&id));
+                    ahead.skip(id);
                     continue;
                 }
                 let (grown, changes, bytes) =
                     self.take_dirty(scope, id, has_room, &mut arena, &mut spans);
                 run_bytes = run_bytes.saturating_add(ROWS_GROWTH * bytes as u64);
                 *counts += grown;
-                if grown != Counts::default() {
-                    *ahead.entry(id).or_default() += grown;
-                }
+                ahead.take(id, grown);
                 for span in &spans {
                     for former in changes.former_of(span.hash) {
                         index.remove(span.hash, span.key(&arena), former);
@@ -135,7 +131,7 @@ impl Cells {
             }
             let origins = Origins::clone(&self.lock_stripe(0).origins);
             sink.put_summary(&Summary {
-                counts: without(*counts, &still_ahead),
+                counts: ahead.stored(*counts),
                 copies,
                 origins,
                 last_record: last_record.load(Ordering::Acquire),
@@ -148,8 +144,8 @@ impl Cells {
             seal()
         });
         self.snapshots.release();
-        *tree.counts_ahead.lock() = if result.is_ok() { still_ahead } else { ahead };
         if result.is_ok() {
+            ahead.forget_written();
             if let Some(state) = index_state {
                 tree.set_index(state);
             }
@@ -158,6 +154,7 @@ impl Cells {
             *counts += self.end_run();
             self.redirty(0);
         }
+        *tree.counts_ahead.lock() = ahead;
         result.map(|()| extent)
     }
 
@@ -247,14 +244,6 @@ impl Cells {
             unsaved.copied = 0;
         }
     }
-}
-
-/// Takes the changes of some slices out of the counts.
-fn without(mut counts: Counts, changes: &BTreeMap<SliceId, Counts>) -> Counts {
-    for change in changes.values() {
-        counts -= *change;
-    }
-    counts
 }
 
 /// Empties the spans and their arena. Returns each span with its key and state, in the order of the tree.
