@@ -11,6 +11,8 @@ use crate::stage::{TIMEOUT, noise};
 
 /// Number of keys in one write.
 const BATCH: usize = 500;
+/// Number of keys, of 1 MiB each, that must fit after the removals.
+const NEW_KEYS: u64 = 8;
 
 /// Long names make removals expensive.
 fn names(batches: Range<usize>) -> Vec<String> {
@@ -53,7 +55,7 @@ fn delete(instance: Instance, batches: Range<usize>) -> redis::RedisResult<()> {
 /// Waits until a write of some MB is accepted, which only the removals can have made room for.
 fn wait_for_room(instance: Instance) -> Result<()> {
     let value = noise(1 << 20);
-    for key in 0..8 {
+    for key in 0..NEW_KEYS {
         wait_for("room for a write", 4 * TIMEOUT, || {
             instance
                 .ask::<()>(&["SET", &format!("new:{key}"), &value])
@@ -61,6 +63,14 @@ fn wait_for_room(instance: Instance) -> Result<()> {
         })?;
     }
     Ok(())
+}
+
+/// Waits until expiry has made room, and has removed all earlier keys.
+fn wait_for_expiry(instance: Instance) -> Result<()> {
+    wait_for_room(instance)?;
+    wait_for("the removal of all keys", 4 * TIMEOUT, || {
+        Ok((instance.keys()? == NEW_KEYS).then_some(()))
+    })
 }
 
 #[test]
@@ -101,10 +111,7 @@ fn keys_that_expire_together_free_a_full_volume() -> Result<()> {
     let expiry = tandem_support::hold::Hold::begin(instance.address(), "expiry")?;
     fill(instance, &["PX", "2000"])?;
     drop(expiry);
-    wait_for_room(instance)?;
-    wait_for("the removal of all keys", 4 * TIMEOUT, || {
-        Ok((instance.keys()? == 8).then_some(()))
-    })
+    wait_for_expiry(instance)
 }
 
 #[test]
@@ -125,10 +132,7 @@ fn hashes_that_expire_together_free_a_full_volume() -> Result<()> {
     });
     first_refused.context("the volume does not fill")?;
     drop(expiry);
-    wait_for_room(instance)?;
-    wait_for("the removal of all keys", 4 * TIMEOUT, || {
-        Ok((instance.keys()? == 8).then_some(()))
-    })
+    wait_for_expiry(instance)
 }
 
 #[test]
