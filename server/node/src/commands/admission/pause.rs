@@ -17,8 +17,8 @@ pub(super) fn has_to_wait(context: &mut Context<'_>, paused: Paused, request: Re
         Paused::All => {
             !spec.flags.contains(Flags::ADMIN) && !spec.rules.contains(Rules::WHILE_PAUSED)
         }
-        // `CLIENT PAUSE` would stop a `MOVE` halfway, and so prolong its pause.
-        Paused::Data => spec.shows_data(request.args) || is_client_pause(request),
+        // Another pause would stop a `MOVE` halfway.
+        Paused::Data => spec.shows_data(request.args) || begins_pause(request),
         Paused::Writes => false,
     };
     waits_as_read
@@ -27,8 +27,13 @@ pub(super) fn has_to_wait(context: &mut Context<'_>, paused: Paused, request: Re
         })
 }
 
-fn is_client_pause(request: Request<'_>) -> bool {
-    request.spec().id == CommandId::Client && request.named.is_one_of(&["pause"])
+fn begins_pause(request: Request<'_>) -> bool {
+    let is_abort = |word: &&[u8]| word.eq_ignore_ascii_case(b"abort");
+    match request.spec().id {
+        CommandId::Client => request.named.is_one_of(&["pause"]),
+        CommandId::Failover => !request.args.iter().any(is_abort),
+        _ => false,
+    }
 }
 
 /// Whether a request runs a command that passes `test`. A command of a transaction runs at `EXEC`, not when it is

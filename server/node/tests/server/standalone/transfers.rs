@@ -1,6 +1,7 @@
 //! `MOVE` and `MIGRATE` in quorum mode. Without an acknowledgement, the key may be in both places, but never in neither.
 
 use super::pair_by_command;
+use crate::elections::{await_group, prepare, start};
 use crate::quorum::{cut_links, group, send_alone, shorten_timeout};
 use crate::support::{Site, assert_error, converged, until};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -76,6 +77,25 @@ fn a_pause_of_writes_during_a_move_delays_no_read() {
         assert!(seen == "[OK 1 OK 0]" || seen == "[OK 0 OK 1]", "{seen}");
         pauser.ok(&["CLIENT", "UNPAUSE"]);
         assert_eq!(mover.next_line(), "1");
+    }
+}
+
+#[test]
+fn a_switchover_interrupts_no_move() {
+    let sites = start(prepare::<3>());
+    let mut primary = &sites[0];
+    primary.client().ok(&["SET", "key", "1"]);
+    for _ in 0..5 {
+        let mut mover = primary.client();
+        mover.send(&b"SELECT 0\r\nMOVE key 1\r\nSELECT 1\r\nMOVE key 0\r\n".repeat(500));
+        (0..20).for_each(|_| drop(mover.reply()));
+        primary.client().ok(&["FAILOVER"]);
+        until("the primary has stepped down", || {
+            !primary.status().writable
+        });
+        primary = &sites[await_group(&sites)];
+        let keys = |number| primary.database(StoredDatabase(number)).cells.keys();
+        assert_eq!(keys(0) + keys(1), 1);
     }
 }
 
