@@ -447,6 +447,14 @@ impl Instance {
         self.reserve.get().is_some_and(|it| it.is_short())
     }
 
+    /// Returns the reason and its remedy, if a full volume keeps this instance from becoming a primary or following one.
+    pub fn lack_of_room_for_role(&self) -> Option<&'static str> {
+        let is_stuck = !self.is_writable() && self.reserve.get().is_some_and(|it| it.is_used_up());
+        is_stuck.then_some(
+            "no space left to store the role of this instance; enlarge the volume, or remove other files from it",
+        )
+    }
+
     /// Writes the identity and the state of quorum mode again if their files are damaged or missing.
     pub fn mend_files(&self) -> io::Result<()> {
         self.file.mend(&self.meta.upgradable_read())?;

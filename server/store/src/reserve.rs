@@ -89,6 +89,12 @@ impl Reserve {
         self.is_short.load(Ordering::Relaxed)
     }
 
+    /// Whether even the reserve is gone, so that a small file may not fit.
+    pub fn is_used_up(&self) -> bool {
+        let is_full = |space: Space| space.free_bytes + self.held_bytes() < SLACK_BYTES;
+        self.is_short() && self.disk.space(&self.directory).is_ok_and(is_full)
+    }
+
     /// Looks at the free space, and fills the reserve if it can. `is_needed` says that a checkpoint or a compaction
     /// lacks room, which then gets most of the reserve. Must be called regularly.
     pub fn review(&self, table_bytes: Option<u64>, is_needed: bool) {

@@ -217,6 +217,44 @@ fn a_start_without_a_free_byte_names_the_remedy_and_one_more_megabyte_is_enough(
 
 #[test]
 #[ignore = "needs a mount namespace"]
+fn voters_without_a_free_byte_name_the_remedy_at_once_and_elect_after_it() -> Result<()> {
+    let _story = Story::begin();
+    let ports = [ports::free()?, ports::free()?, ports::free()?];
+    let addresses = ports.map(|port| format!("127.0.0.1:{port}")).join(" ");
+    let start = |port: &u16| Server::start_on(*port, &[("sync-voters", &addresses)]);
+    let mut voters = ports.iter().map(start).collect::<Result<Vec<_>>>()?;
+    let instances = ports.map(Instance::at);
+    instances[0].wait_until_electing(TIMEOUT)?;
+    let before = Load::new("before", 0..100);
+    before.write(instances[0], 2)?;
+    voters.iter_mut().for_each(Server::kill);
+    for voter in &mut voters {
+        on_full_disk(voter)?;
+        voter.start_again()?;
+    }
+
+    instances[0].refuses(&["GET", "key"], "enlarge the volume")?;
+    instances[0].refuses(&["DEL", "key"], "enlarge the volume")?;
+    let reason = instances[0].status()?.not_writable_reason;
+    ensure!(reason.is_some_and(|it| it.starts_with("MISCONF")));
+    for instance in instances {
+        wait_for("the obstacle", TIMEOUT, || {
+            let obstacle = instance.info("replication")?.remove("quorum_obstacle");
+            Ok(obstacle.filter(|it| it.contains("enlarge the volume")))
+        })?;
+    }
+    for voter in &voters {
+        std::fs::remove_file(ballast(voter))?;
+    }
+    let primary = wait_for("a primary", TIMEOUT, || {
+        let accepts = |it: &Instance| it.ask::<()>(&["SET", "again", "1"]).is_ok();
+        Ok(instances.into_iter().find(accepts))
+    })?;
+    before.check(primary, &[])
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
 fn a_fast_writer_on_a_nearly_full_volume_is_slowed_and_never_refused() -> Result<()> {
     let _story = Story::begin();
     let mut server = Server::prepare(ports::free()?, &[])?;

@@ -143,7 +143,8 @@ fn write_refusal(server: &Server, is_relay: bool) -> Option<String> {
     if is_relay {
         return None;
     }
-    if server.instance.gate() == Gate::Shut {
+    let instance = &server.instance;
+    if instance.gate() == Gate::Shut && instance.lack_of_room_for_role().is_none() {
         return Some("NOREPLICAS no majority of the group answers".to_owned());
     }
     let refusal = server.accepts_writes().err()?;

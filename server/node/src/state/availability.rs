@@ -51,7 +51,11 @@ impl Server {
                 "Not enough good replicas to write.",
             ));
         }
-        let text = match self.instance.meta().role {
+        let role = self.instance.meta().role;
+        if role == StoredRole::Writer {
+            self.check_room_for_role()?;
+        }
+        let text = match role {
             StoredRole::Replica => "You can't write against a read only replica.",
             _ if !self.instance.config.read().sync_voters.is_empty() => {
                 let obstacle = self.instance.elections.report.lock().obstacle.clone();
@@ -62,17 +66,20 @@ impl Server {
                 return Err(Refusal::new(Code::ReadOnly, text));
             }
             _ if self.instance.is_managed() => "this instance waits for its role",
-            // It could not store its new origin at the start.
-            StoredRole::Writer if self.instance.is_short_of_space() => {
-                let text = "no space left to resume the role of primary; enlarge the volume, or remove other files from it";
-                return Err(Refusal::fixed(Code::Misconf, text));
-            }
             _ => {
                 "this instance waits for its role; write to the primary, or promote it \
                  with SLAVEOF NO ONE"
             }
         };
         Err(Refusal::fixed(Code::ReadOnly, text))
+    }
+
+    /// Fails if a full volume keeps this instance from taking a role, so that no client should wait for that.
+    pub(crate) fn check_room_for_role(&self) -> Result<(), Refusal> {
+        match self.instance.lack_of_room_for_role() {
+            Some(text) => Err(Refusal::fixed(Code::Misconf, text)),
+            None => Ok(()),
+        }
     }
 
     /// Whether reads are rejected because the primary is unreachable or data is missing.

@@ -32,7 +32,7 @@ pub(crate) struct EvictionState {
 /// Error of a command that would add data to a full volume.
 pub(crate) static OUT_OF_SPACE: Refusal = Refusal::fixed(
     Code::Misconf,
-    "no space left on the log's device: writes are refused until there is space again; enlarge the volume, or delete data",
+    "no space left on the log's device: writes are refused until it has room for twice its reserve, usually 128 MiB; enlarge the volume, or delete data",
 );
 
 impl EvictionState {

@@ -17,6 +17,7 @@ pub(super) fn explain(links: &Links, report: &Report, is_canvassing: bool) -> Op
         None => is_canvassing || wait.is_some(),
     };
     let mut parts = Vec::from_iter(report.obstacle.clone().or(wait));
+    parts.extend(instance.lack_of_room_for_role().map(str::to_owned));
     let errors: Vec<String> = links.peers().errors_of_voters().into_iter().collect();
     if report.is_in_doubt {
         let remedy = if errors.is_empty() {

@@ -33,6 +33,9 @@ const NOT_RUN: Refusal = Refusal::fixed(
 pub(super) fn check_gate(context: &mut Context<'_>, spec: &CommandSpec) -> Result<(), Denial> {
     let instance = &context.server.instance;
     let quorum = &context.turn.quorum;
+    if let Err(refusal) = context.server.check_room_for_role() {
+        return Err(Denial::aborting(spec, refusal));
+    }
     let is_urgent = spec.rules.contains(Rules::URGENT) && instance.gate() == Gate::Shut;
     if quorum.gate == Gate::Waiting && !is_urgent {
         let awaited = &mut context.session.awaited;
