@@ -17,6 +17,7 @@ use tandem_link::source::{Receiver, answer_database};
 use tandem_link::{Frontier, FullMode, Verdict};
 use tandem_proto::status::duplication::{FailMode, Phase};
 use tokio::io::DuplexStream;
+use tokio::time::{Instant, sleep};
 
 const PIPE_BYTES: usize = 256 << 10;
 /// Size of the pipe on a rate-limited connection. It is small so that pings do not queue behind data.
@@ -25,6 +26,9 @@ const PACED_PIPE_BYTES: usize = 4 << 10;
 const GATHER_TIME: Duration = Duration::from_millis(20);
 /// Batches per second on a rate-limited connection.
 const PACED_BATCHES: u64 = 10;
+/// Longest wait for the previous session, which may not notice for a long time that its connection is lost.
+const PREVIOUS_TIMEOUT: Duration = Duration::from_secs(3);
+const PREVIOUS_POLL_PERIOD: Duration = Duration::from_millis(10);
 
 /// Runs a session, here or in the shard that serves its partition, until it fails or the plan ends it.
 pub(super) async fn run(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()> {
@@ -160,7 +164,17 @@ fn answer(gateway: &Gateway, flow: &Flow, hello: &Hello) -> Result<WelcomeDataba
     Ok(answer)
 }
 
+/// Lets the previous session apply the records that it has received. They would make a merge begin again.
+async fn await_previous(gateway: &Gateway, flow: &Flow) {
+    let deadline = Instant::now() + PREVIOUS_TIMEOUT;
+    let is_running = || gateway.with_sessions(flow.id, |all| all.incoming.newest().is_some());
+    while is_running() && Instant::now() < deadline {
+        sleep(PREVIOUS_POLL_PERIOD).await;
+    }
+}
+
 async fn receive(gateway: &Gateway, flow: &Flow, pipe: DuplexStream) -> Result<()> {
+    await_previous(gateway, flow).await;
     let mut requested = gateway.with_sessions(flow.id, |all| all.requested_resync.take());
     let attached = |it: &Arc<Upstream>| gateway.with_sessions(flow.id, |all| all.incoming.add(it));
     let (shared, source) = (&gateway.shared, (flow.remote.as_str(), pipe));
