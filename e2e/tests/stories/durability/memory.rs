@@ -97,10 +97,14 @@ fn more_data_than_memory_stays_within_its_bound_and_survives_restarts() -> Resul
         .map_err(|error| anyhow!("after restarts: {error:#}"))
 }
 
-/// Additional memory of a test build over a release build.
-const TEST_BUILD: u64 = 12 * MEGABYTE;
 /// The resident code of a master in a release build. A test build has more than twice as much.
 const RELEASE_CODE: u64 = 21 * MEGABYTE;
+
+/// Returns a resident size of the server as if it had the code of a release build.
+fn with_release_code(server: &Server, resident: u64) -> Result<u64> {
+    let code = memory_bytes(server.id(), "status", "RssFile")?;
+    Ok(resident - code + RELEASE_CODE)
+}
 
 /// Bytes of the values, in the order in which they are written.
 const VALUE_SIZES: [usize; 4] = [1000, 50_000, 10_000, 300];
@@ -112,11 +116,12 @@ fn resident_memory_stays_within_its_bound_when_values_change_their_size() -> Res
     let story = Story::alone();
     let maxmemory = 48;
     let server = Server::start(&[("maxmemory", &format!("{maxmemory}mb"))])?;
-    let bound = maxmemory * MEGABYTE * 13 / 10 + 32 * MEGABYTE + TEST_BUILD;
+    let bound = maxmemory * MEGABYTE * 13 / 10 + 32 * MEGABYTE;
     for bytes in VALUE_SIZES {
         let keys = 40 * MEGABYTE as usize / bytes;
         let load = Load::new(&format!("s{bytes}-"), 0..keys).with_value_bytes(bytes);
         let (_, peak) = with_peak(&server, || load.write(server.instance(), CLIENTS))?;
+        let peak = with_release_code(&server, peak)?;
         story.says(format_args!("{bytes} B: peak {} MB", peak / MEGABYTE));
         ensure!(
             peak < bound,
@@ -145,8 +150,7 @@ fn a_master_that_receives_writes_for_many_databases_stays_within_its_bound() -> 
         }
         Ok(())
     })?;
-    let code = memory_bytes(pair.masters[1].id(), "status", "RssFile")?;
-    let peak = peak - code + RELEASE_CODE;
+    let peak = with_release_code(&pair.masters[1], peak)?;
     story.says(format_args!("peak {} MB", peak / MEGABYTE));
     ensure!(peak < bound, "{peak} bytes resident, the bound is {bound}");
     Ok(())
