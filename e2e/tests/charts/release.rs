@@ -21,11 +21,12 @@ use super::helm;
 const READY_LIMIT: Duration = Duration::from_mins(4);
 const PORT: u16 = 6379;
 const OF_DEMO: &str = "tandem.dev/resource=demo";
+/// Without spreading, no role changes, even if both primaries start on one node.
 const DEMO: &str = "
 apiVersion: tandem.dev/v1alpha1
 kind: DoubleMaster
 metadata: {name: demo}
-spec: {storage: {size: 64Mi}, auth: {enabled: false}}
+spec: {storage: {size: 64Mi}, auth: {enabled: false}, failover: {spreadDelayMs: 0}}
 ";
 
 struct Release<'a> {
