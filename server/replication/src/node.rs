@@ -33,8 +33,8 @@ pub trait Node: Send + Sync {
     /// Delays new commands on data.
     fn pause_data(self: Arc<Self>) -> CommandPause;
 
-    /// Blocks until the commands that are under way have ended. Returns false after the timeout.
-    fn await_commands(&self, timeout: Duration) -> bool;
+    /// Blocks until the commands that began before a pause have ended. Returns false after the timeout.
+    fn await_paused(&self, timeout: Duration) -> bool;
 
     /// Makes all I/O threads check their waiting replies.
     fn wake_workers(&self);

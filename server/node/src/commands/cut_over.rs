@@ -107,7 +107,7 @@ fn pause(server: &Arc<Server>, name: String) -> Result<String> {
         held.cut_over.lock().take_if(|it| it.name == own);
     });
     ensure!(
-        server.await_commands(PAUSE_MAX) && !server.scripts.is_busy(),
+        server.await_paused(PAUSE_MAX) && !server.scripts.is_busy(),
         "a command is still running; try again"
     );
     server

@@ -44,8 +44,8 @@ impl Node for Server {
         Box::new(PauseGuard::new(self, Paused::Data))
     }
 
-    fn await_commands(&self, timeout: Duration) -> bool {
-        Server::await_commands(self, timeout)
+    fn await_paused(&self, timeout: Duration) -> bool {
+        Server::await_paused(self, timeout)
     }
 
     fn wake_workers(&self) {

@@ -7,13 +7,14 @@ use std::time::{Duration, Instant};
 
 /// Usual limit of a wait for the commands that are under way. Workers that have stopped never answer.
 pub(crate) const COMMANDS_TIMEOUT: Duration = Duration::from_secs(5);
+const MOVE_POLL_PERIOD: Duration = Duration::from_millis(1);
 
 /// Delays commands until it is dropped.
 #[derive(Debug)]
 pub(crate) struct PauseGuard<S: Deref<Target = Server>>(S, Paused);
 
 impl<S: Deref<Target = Server>> PauseGuard<S> {
-    /// Delays new commands. Those that are under way [end later](Server::await_commands).
+    /// Delays new commands. Those that are under way [end later](Server::await_paused).
     pub(crate) fn new(server: S, paused: Paused) -> Self {
         server.pause.hold(paused);
         Self(server, paused)
@@ -32,6 +33,16 @@ impl Server {
     #[inline]
     pub fn paused(&self) -> Option<Paused> {
         self.pause.present().map(|(paused, _)| paused)
+    }
+
+    /// Like [`await_commands`](Self::await_commands), but also waits for a `MOVE` that takes several turns. The caller
+    /// holds a pause, so that no other one begins.
+    pub(crate) fn await_paused(&self, timeout: Duration) -> bool {
+        let deadline = Instant::now() + timeout;
+        while self.moves.try_lock().is_err() && Instant::now() < deadline {
+            std::thread::sleep(MOVE_POLL_PERIOD);
+        }
+        self.await_commands(deadline.saturating_duration_since(Instant::now()))
     }
 
     /// Blocks until the commands that are under way have ended. Returns false after the timeout.

@@ -171,11 +171,13 @@ impl Session {
         self.migration.is_some() || self.moving.is_some()
     }
 
-    /// Returns which of its commands are delayed. A `MOVE` does not wait for the pause that it holds.
+    /// Returns which of its commands are delayed. A `MOVE` does not wait for the pause that it holds, nor for any other
+    /// once it has copied the key.
     #[inline]
     pub fn paused(&self, server: &Server) -> Option<Paused> {
         let paused = server.paused()?;
         match &self.moving {
+            Some(moving) if moving.copied.is_some() => None,
             Some(moving) if moving.pause.get().is_some() => server.pause.besides(Paused::Data),
             _ => Some(paused),
         }
@@ -187,11 +189,11 @@ impl Session {
         paused.is_some() && paused >= self.awaited.pause
     }
 
-    /// Notes that a pause delays the current command. A `MOVE` that has copied nothing begins again afterwards, so that
-    /// its own pause does not last as long.
+    /// Notes that a pause delays the current command. A `MOVE` begins again afterwards, so that its own pause does not
+    /// last as long.
     pub fn wait_for_pause(&mut self, paused: Paused) {
         self.awaited.pause = Some(paused);
-        self.moving.take_if(|it| it.copied.is_none());
+        self.moving = None;
     }
 
     /// Applies the swaps of databases since the last command. `MIGRATE` ends in the database in which it began.

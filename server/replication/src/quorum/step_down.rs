@@ -61,6 +61,6 @@ fn finish_turns(node: &dyn Node) {
     let deadline = Instant::now() + Duration::from_millis(STEP_DOWN_MS);
     for _ in 0..2 {
         let left = deadline.saturating_duration_since(Instant::now());
-        block_in_place(|| node.await_commands(left));
+        block_in_place(|| node.await_paused(left));
     }
 }

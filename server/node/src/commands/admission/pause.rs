@@ -17,7 +17,7 @@ pub(super) fn has_to_wait(context: &mut Context<'_>, paused: Paused, request: Re
         Paused::All => {
             !spec.flags.contains(Flags::ADMIN) && !spec.rules.contains(Rules::WHILE_PAUSED)
         }
-        // Another pause would stop a `MOVE` halfway.
+        // A `MOVE` that has begun would write after the reply to the command that pauses.
         Paused::Data => spec.shows_data(request.args) || begins_pause(request),
         Paused::Writes => false,
     };

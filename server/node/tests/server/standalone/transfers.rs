@@ -81,6 +81,21 @@ fn a_pause_of_writes_during_a_move_delays_no_read() {
 }
 
 #[test]
+fn a_cut_over_waits_for_a_move_that_has_begun() {
+    let [primary, _second, _third] = group(&[]);
+    primary.client().ok(&["SET", "key", "1"]);
+    let mut mover = send_alone(&primary, "MOVE key 1");
+    let keys = |number| primary.database(StoredDatabase(number)).cells.keys();
+    until("the key is copied", || keys(1) == 1);
+    let pause = ["TANDEM", "HANDOVER", "PAUSE"];
+    primary.client().fails_saying(&pause, "still running");
+    cut_links(&primary, "0");
+    assert_eq!(mover.next_line(), "1", "the reply to DBSIZE");
+    assert_eq!([mover.next_line(), mover.next_line()], ["OK", "1"]);
+    assert_eq!([keys(0), keys(1)], [0, 1]);
+}
+
+#[test]
 fn a_switchover_interrupts_no_move() {
     let sites = start(prepare::<3>());
     let mut primary = &sites[0];
