@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_link::duplication::{Flow, Pace};
+use tandem_link::freshness::Scope;
 use tandem_link::message::{Hello, WelcomeDatabase};
 use tandem_link::source::{Receiver, answer_database};
 use tandem_link::{Frontier, FullMode, Verdict};
@@ -26,7 +27,7 @@ const PACED_PIPE_BYTES: usize = 4 << 10;
 const GATHER_TIME: Duration = Duration::from_millis(20);
 /// Batches per second on a rate-limited connection.
 const PACED_BATCHES: u64 = 10;
-/// Longest wait for the previous session, which may not notice for a long time that its connection is lost.
+/// Longest wait for the previous session. It may not notice for a long time that its connection is lost.
 const PREVIOUS_TIMEOUT: Duration = Duration::from_secs(3);
 const PREVIOUS_POLL_PERIOD: Duration = Duration::from_millis(10);
 
@@ -164,10 +165,15 @@ fn answer(gateway: &Gateway, flow: &Flow, hello: &Hello) -> Result<WelcomeDataba
     Ok(answer)
 }
 
-/// Lets the previous session apply the records that it has received. They would make a merge begin again.
+/// Lets the previous session of the database apply the records that it has received. They would make a merge begin
+/// again. That session is not ended, because two gateways of the other cluster would keep ending each other's.
 async fn await_previous(gateway: &Gateway, flow: &Flow) {
     let deadline = Instant::now() + PREVIOUS_TIMEOUT;
-    let is_running = || gateway.with_sessions(flow.id, |all| all.incoming.newest().is_some());
+    let scope = Scope::Database(flow.database);
+    let is_running = || {
+        let incoming = gateway.with_sessions(flow.id, |all| all.incoming.all());
+        incoming.iter().any(|it| it.scope == scope)
+    };
     while is_running() && Instant::now() < deadline {
         sleep(PREVIOUS_POLL_PERIOD).await;
     }
