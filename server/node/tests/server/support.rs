@@ -163,7 +163,13 @@ impl Site {
     }
 
     pub(crate) fn status(&self) -> InstanceStatus {
-        status(&mut self.client())
+        let mut status = None;
+        // A primary that loses its role closes the connections that are open at that moment.
+        until("a connection outlasts the request for the status", || {
+            status = try_status(&mut self.client());
+            status.is_some()
+        });
+        status.expect("the wait has ended")
     }
 
     /// Returns the stored identity.
@@ -307,8 +313,15 @@ impl Drop for Site {
 
 /// `TANDEM STATUS`, parsed.
 pub(crate) fn status(client: &mut Client) -> InstanceStatus {
-    let text = client.text(&["TANDEM", "STATUS"]);
-    serde_json::from_str(&text).expect("a status")
+    try_status(client).expect("an open connection")
+}
+
+/// Returns `None` if the server has closed the connection.
+fn try_status(client: &mut Client) -> Option<InstanceStatus> {
+    client.try_ask_line("TANDEM STATUS").ok()?;
+    let reply = client.next_reply()?;
+    let text = reply.as_str().expect("a text");
+    Some(serde_json::from_str(text).expect("a status"))
 }
 
 /// Waits until a replica's link is up.
