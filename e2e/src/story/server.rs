@@ -82,6 +82,18 @@ impl Server {
         Ok([start(0, 1)?, start(1, 0)?])
     }
 
+    /// Starts the three voters of a quorum. `start` gets the port and the options of each.
+    pub fn voters(
+        options: &[(&str, &str)],
+        start: fn(u16, &[(&str, &str)]) -> Result<Self>,
+    ) -> Result<[Self; 3]> {
+        let ports = [ports::free()?, ports::free()?, ports::free()?];
+        let addresses = ports.map(|port| format!("127.0.0.1:{port}")).join(" ");
+        let options = [options, &[("sync-voters", &addresses)]].concat();
+        let [first, second, third] = ports.map(|port| start(port, &options));
+        Ok([first?, second?, third?])
+    }
+
     /// Runs the server under another program, from its next start on: `wrapper server --port ...`.
     pub fn run_under(&mut self, wrapper: &[&str]) {
         self.wrapper = wrapper.iter().map(|word| (*word).to_owned()).collect();

@@ -55,7 +55,7 @@ fn a_slow_disk_of_the_hub_costs_no_write_and_no_failover() {
     writers.wait_for_more(4000).unwrap();
     let ledger = writers.finish().unwrap();
     nothing_is_lost(&story, &local, &ledger);
-    assert_eq!(ledger.unanswered(), 0);
+    assert_eq!(ledger.unanswered(), 0, "{:?}", ledger.failures());
     assert_eq!(
         local
             .wait_until_ready()

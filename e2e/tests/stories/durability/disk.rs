@@ -200,8 +200,7 @@ fn a_start_without_a_free_byte_names_the_remedy_and_one_more_megabyte_is_enough(
     server.start_again()?;
 
     before.check(instance, &[])?;
-    let flushed = instance.ask::<()>(&["FLUSHALL"]);
-    let refusal = format!("{:#}", flushed.err().context("no record fits")?);
+    let refusal = instance.refusal(&["FLUSHALL"])?;
     ensure!(
         refusal.contains("MISCONF") && refusal.contains("enlarge"),
         refusal
@@ -219,11 +218,8 @@ fn a_start_without_a_free_byte_names_the_remedy_and_one_more_megabyte_is_enough(
 #[ignore = "needs a mount namespace"]
 fn voters_without_a_free_byte_name_the_remedy_at_once_and_elect_after_it() -> Result<()> {
     let _story = Story::begin();
-    let ports = [ports::free()?, ports::free()?, ports::free()?];
-    let addresses = ports.map(|port| format!("127.0.0.1:{port}")).join(" ");
-    let start = |port: &u16| Server::start_on(*port, &[("sync-voters", &addresses)]);
-    let mut voters = ports.iter().map(start).collect::<Result<Vec<_>>>()?;
-    let instances = ports.map(Instance::at);
+    let mut voters = Server::voters(&[], Server::start_on)?;
+    let instances = voters.each_ref().map(Server::instance);
     instances[0].wait_until_electing(TIMEOUT)?;
     let before = Load::new("before", 0..100);
     before.write(instances[0], 2)?;

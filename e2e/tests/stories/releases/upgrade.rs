@@ -45,19 +45,16 @@ fn outrun_log(primary: &Server, prefix: &str) -> Result<Load> {
 
 /// Three voters under load, with the data that they must have.
 struct Quorum {
-    voters: Vec<Server>,
+    voters: [Server; 3],
     writers: Writers,
     collections: Collections,
 }
 
 impl Quorum {
     fn start() -> Result<Self> {
-        let ports = [ports::free()?, ports::free()?, ports::free()?];
-        let addresses = ports.map(|port| format!("127.0.0.1:{port}")).join(" ");
         // Only the story causes elections, also on a busy machine.
-        let options = [("sync-voters", &*addresses), ("election-timeout", "5000")];
-        let voters = ports.iter().map(|port| start_previous(*port, &options));
-        let voters = voters.collect::<Result<Vec<_>>>()?;
+        let voters = Server::voters(&[("election-timeout", "5000")], start_previous)?;
+        let instances = voters.each_ref().map(Server::instance);
         let primary = voters[0].instance();
         primary.wait_until_electing(TIMEOUT)?;
         let collections = Collections::write("quorum", primary)?;
@@ -67,7 +64,7 @@ impl Quorum {
         }
         Ok(Self {
             voters,
-            writers: Writers::start("live", &ports.map(Instance::at), 2, pace()),
+            writers: Writers::start("live", &instances, 2, pace()),
             collections,
         })
     }
