@@ -188,13 +188,13 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             tandem_hub::run(config)?;
         }
         Command::AttemptSystemCalls { names } => call_filter::attempt(&names)?,
-        Command::Ping(options) => small_runtime()?.block_on(ping::run(options))?,
+        Command::Ping(options) => runtime()?.block_on(ping::run(options))?,
         Command::Import(options) => import::run(options, &runtime()?)?,
         Command::Export(options) => runtime()?.block_on(export::run(options))?,
-        Command::Backup(options) => small_runtime()?.block_on(backup::command::run(options))?,
-        Command::Archive(options) => small_runtime()?.block_on(backup::archiver::run(options))?,
-        Command::Log(options) => small_runtime()?.block_on(backup::log::run(options))?,
-        Command::Restore(options) => small_runtime()?.block_on(backup::restore::run(options))?,
+        Command::Backup(options) => runtime()?.block_on(backup::command::run(options))?,
+        Command::Archive(options) => runtime()?.block_on(backup::archiver::run(options))?,
+        Command::Log(options) => runtime()?.block_on(backup::log::run(options))?,
+        Command::Restore(options) => runtime()?.block_on(backup::restore::run(options))?,
         Command::Copy(options) => return runtime()?.block_on(copy::run::run(options)),
         Command::Compare(options) => {
             if !runtime()?.block_on(compare::run(options))? {
@@ -204,7 +204,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Operator(options) => {
             telemetry::to_stderr();
             let _traces = Exporter::from_environment()?;
-            small_runtime()?.block_on(controller::run(options, &LOG_LINES_DROPPED))?;
+            runtime()?.block_on(controller::run(options, &LOG_LINES_DROPPED))?;
         }
         Command::Local {
             file,
@@ -243,15 +243,6 @@ fn run_plugin(arguments: tandem_plugin::Arguments) -> ExitCode {
         telemetry::to_stderr();
     }
     tandem_plugin::run(arguments)
-}
-
-/// Returns the runtime of a process with little data. Huge pages would not pay off, because a 2 MiB page is resident as
-/// soon as any part of it is used.
-fn small_runtime() -> std::io::Result<tokio::runtime::Runtime> {
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "failed to disable huge pages, memory use will be higher");
-    }
-    runtime()
 }
 
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {

@@ -81,11 +81,11 @@ pub fn total_bytes(maxmemory: u64) -> u64 {
     }
 }
 
-/// Disables transparent huge pages. The command that first touches one waits until the kernel has found and cleared 2
-/// MiB, and all of it is resident as soon as a part is used.
-pub fn disable_huge_pages() {
-    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
-        tracing::debug!(%error, "huge pages not disabled, which takes more memory");
+/// Disables or enables transparent huge pages. The command that first touches one waits until the kernel has found and
+/// cleared 2 MiB, and all of it is resident as soon as a part is used.
+pub fn disable_huge_pages(is_disabled: bool) {
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(is_disabled) {
+        tracing::debug!(%error, is_disabled, "failed to configure huge pages");
     }
 }
 

@@ -98,9 +98,7 @@ impl Running {
     pub fn start_on(mut config: Config, mut machine: Machine) -> anyhow::Result<Self> {
         // New files, including those of the storage engine, are accessible to their owner only.
         rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
-        if config.disable_thp {
-            memory::disable_huge_pages();
-        }
+        memory::disable_huge_pages(config.disable_thp);
         // The Sentinel port admits as many clients again.
         let ports = 1 + u32::from(config.sentinel_port != 0);
         let clients_wanted = config.maxclients.saturating_mul(ports);
