@@ -180,5 +180,5 @@ fn a_changed_member_list_applies_without_a_restart() {
     assert!(gz.keys().is_err(), "its Service is closed");
     nothing_is_lost(&story, &local, &Ledger::default());
     let read = redis::cmd("GET").arg("new").query::<u8>(&mut client);
-    assert_eq!(read.unwrap(), 2);
+    assert_eq!(read, Ok(2), "the runtime has printed: {:?}", local.output());
 }
