@@ -154,7 +154,8 @@ fn a_member_is_replaced_while_another_is_cut_off() {
 fn a_changed_member_list_applies_without_a_restart() {
     let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
-    let small = "  hub: {instances: 1}\n";
+    // A failover after a stall of the machine would end the client's connection too.
+    let small = "  hub: {instances: 1}\n  failover: {hangTimeoutMs: 5000, linkTimeoutMs: 5000}\n";
     let path = manifest(&directory, &["bj", "tj"], small);
     let local = Local::start_file(&path, TIMEOUT_FACTOR).unwrap();
     let save =
