@@ -55,7 +55,7 @@ const PURGE_DELAY: (std::ffi::c_int, std::ffi::c_long) = (15, 100);
 pub(crate) fn configure() {
     // With the default of one second, a server exceeds its memory budget when the sizes of the written values change.
     mi_option_set(PURGE_DELAY.0, PURGE_DELAY.1);
-    // Even the parsing of the arguments would make two huge pages resident. A server enables them again if it is
+    // Even the parsing of the arguments would make a huge page resident. A server enables them again if it is
     // configured so. A failure only costs memory.
     rustix::thread::disable_transparent_huge_pages(true).ok();
 }
