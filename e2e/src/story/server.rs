@@ -85,7 +85,7 @@ impl Server {
     /// Starts the three voters of a quorum. `start` gets the port and the options of each.
     pub fn voters(
         options: &[(&str, &str)],
-        start: fn(u16, &[(&str, &str)]) -> Result<Self>,
+        start: impl Fn(u16, &[(&str, &str)]) -> Result<Self>,
     ) -> Result<[Self; 3]> {
         let ports = [ports::free()?, ports::free()?, ports::free()?];
         let addresses = ports.map(|port| format!("127.0.0.1:{port}")).join(" ");
