@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use tandem_api::hub_cluster::HUB;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::driver::health::{self, Copies, PAUSE, REPORT_LIMIT};
 
-use super::world::{Unit, World};
+use super::world::{Kind, Unit, World};
 
 /// Time in which the resource must be healthy again.
 pub(super) const HEAL_LIMIT: Duration = Duration::from_secs(90);
@@ -56,11 +57,12 @@ fn first_tag(world: &World, unit: &Unit) -> Result<String> {
 }
 
 fn copies_of(world: &World, unit: &Unit) -> Result<Copies> {
-    let instances = unit.report.instances()?;
+    let members = unit.report.members.iter();
+    let voters = members.filter(|it| world.kind != Kind::Hub || it.slot == HUB);
     Ok(Copies {
         entrances: unit.entrances()?,
-        voter_count: instances.len(),
-        instances,
+        instances: unit.report.instances()?,
+        voter_count: voters.count(),
         databases: unit.databases.clone(),
         tag: first_tag(world, unit)?,
     })
