@@ -2,7 +2,7 @@
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::marker::PhantomData;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
@@ -26,6 +26,7 @@ const OWNER: &str = "tandem-e2e";
 /// Timeout for starting and for healing, on a busy machine.
 pub const HEAL_LIMIT: Duration = Duration::from_mins(4);
 const REMOVE_LIMIT: Duration = Duration::from_mins(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A kind of resource that stories deploy.
 pub trait Deployable: Object {
@@ -65,7 +66,7 @@ pub fn usual_spec() -> Value {
 }
 
 impl<'a, K: Deployable> Deployed<'a, K> {
-    /// Applies a resource and waits until it is ready.
+    /// Applies a resource and waits until it is ready for clients.
     pub fn start(stage: &'a Stage, spec: &Value) -> Result<Self> {
         Self::start_with(stage, spec, None)
     }
@@ -86,7 +87,17 @@ impl<'a, K: Deployable> Deployed<'a, K> {
             "the {} is ready after {seconds:.1} s",
             K::KIND
         ));
+        deployed.wait_until_routed()?;
         Ok(deployed)
+    }
+
+    /// Waits until `-rw` accepts connections. Kubernetes may route it only after the status says Ready.
+    fn wait_until_routed(&self) -> Result<()> {
+        let address = self.service("rw")?.address();
+        wait_until("-rw is routed", HEAL_LIMIT, || {
+            TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)?;
+            Ok(())
+        })
     }
 
     /// Returns a resource that is not applied yet.
