@@ -145,6 +145,24 @@ fn record_replies(at: Instance, queries: &[String], file: &Path) -> Result<()> {
     Ok(fs::write(file, serde_json::to_vec_pretty(&replies)?)?)
 }
 
+/// Lets two writes of one master lose, and waits until all journals of conflicts have folded them into one entry.
+fn overrule_twice(loser: Instance, winner: Instance, instances: &[Instance]) -> Result<()> {
+    for command in ["DEBUG CUT-LINKS 60000", "SET hot first", "SET hot second"] {
+        reply(loser, command)?;
+    }
+    // The winner must have the later time.
+    moment();
+    reply(winner, "SET hot third")?;
+    reply(loser, "DEBUG CUT-LINKS 0")?;
+    wait_for("a folded conflict", TIMEOUT, || {
+        for at in instances {
+            let journal = reply(*at, "TANDEM CONFLICTS")?;
+            ensure!(journal.contains("count 2"), "{at} has {journal}");
+        }
+        Ok(Some(()))
+    })
+}
+
 /// Records the directory of `tandem local` for an example, with writes through each of these Services.
 fn record_local(files: &Path, (part, example, services): Deployment) -> Result<()> {
     let manifest = files.join(part).with_extension("yaml");
@@ -155,9 +173,23 @@ fn record_local(files: &Path, (part, example, services): Deployment) -> Result<(
             reply(local.service(service)?, command)?;
         }
     }
+    let first = local.service(services[0])?;
+    reply(first, "CONFIG SET slowlog-max-len 77")?;
+    let script = reply(first, "SCRIPT LOAD return(1)")?;
     let instances = local.instances()?;
+    if let Some(second) = services.get(1) {
+        overrule_twice(first, local.service(second)?, &instances)?;
+    }
     wait_until_equal(&instances, TIMEOUT)?;
-    let queries = ["HGET hash n", "GET counter", "TANDEM DIGEST 0"].map(str::to_owned);
+    let queries = [
+        "HGET hash n",
+        "GET counter",
+        "CONFIG GET slowlog-max-len",
+        &format!("SCRIPT EXISTS {script}"),
+        "TANDEM CONFLICTS",
+        "TANDEM DIGEST 0",
+    ];
+    let queries = queries.map(str::to_owned);
     record_replies(
         instances[0],
         &queries,
@@ -228,6 +260,8 @@ fn a_release_can_be_recorded() -> Result<()> {
     ensure!(replica.instance().resyncs()?.0 > 0, "no full resync");
     let archiver = start_archiver(at, &files)?;
     queries.extend(write(at, "logged")?);
+    // Functions are restored from the last chunk before the moment.
+    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
     fs::write(files.join("archive.time"), moment().to_string())?;
     wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
     drop(archiver);
