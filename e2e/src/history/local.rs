@@ -19,8 +19,6 @@ use crate::process::{ScratchDirectory, empty_directory};
 use crate::story::local::send;
 use crate::story::{Instance, Local};
 
-/// Makes a test build of the server leave out one rule of the quorum protocol.
-const RULE_VARIABLE: &str = "TANDEM_WITHOUT_RULE";
 const RECOVERY_LIMIT: Duration = Duration::from_secs(45);
 
 /// A `SingleMaster` in `tandem local`.
@@ -79,8 +77,7 @@ impl OnProcesses {
             directory: ScratchDirectory::new(None)?,
         };
         manifest.set("replicas", json!(REPLICAS))?;
-        let variable = without_rule.map(|rule| (RULE_VARIABLE, rule));
-        let local = Local::start_with_environment(&manifest.path(), 1, variable.as_slice())?;
+        let local = Local::start_without_rule(&manifest.path(), 1, without_rule)?;
         Ok(Self {
             service: local.service("rw")?,
             local,

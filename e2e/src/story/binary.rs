@@ -17,6 +17,12 @@ pub fn path() -> Result<PathBuf> {
         .with_context(|| format!("run this test with `cargo test`, or set {BINARY_VARIABLE}"))
 }
 
+/// Returns the path of the binary that cargo has built with the tests.
+pub fn of_test_build() -> Result<PathBuf> {
+    let path = std::env::var_os(CARGO_VARIABLE).map(PathBuf::from);
+    path.context("run this test with `cargo test`")
+}
+
 /// Returns the path of the previous release's binary.
 pub fn previous() -> Result<PathBuf> {
     let path = std::env::var_os(PREVIOUS_VARIABLE).map(PathBuf::from);

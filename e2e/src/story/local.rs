@@ -16,6 +16,8 @@ use super::{binary, ports};
 use crate::client::wait_for;
 use crate::process::{ScratchDirectory, ServerProcess, output_of};
 
+/// Makes a test build of the server leave out one rule of the quorum protocol.
+const RULE_VARIABLE: &str = "TANDEM_WITHOUT_RULE";
 /// Timeout for starting and for healing.
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
 const END_TIMEOUT: Duration = Duration::from_secs(30);
@@ -240,7 +242,7 @@ pub struct Local {
     manifest: PathBuf,
     base_port: u16,
     timeout_factor: u64,
-    environment: Vec<(String, String)>,
+    without_rule: Option<String>,
     runtime: Option<ServerProcess>,
     // Dropped last, after the instances have stopped.
     directory: ScratchDirectory,
@@ -256,18 +258,18 @@ impl Local {
 
     /// As [`Self::start`], on any manifest.
     pub fn start_file(manifest: &Path, timeout_factor: u64) -> Result<Self> {
-        Self::start_with_environment(manifest, timeout_factor, &[])
+        Self::start_without_rule(manifest, timeout_factor, None)
     }
 
-    /// As [`Self::start_file`], with more environment variables for the runtime and its instances.
-    pub fn start_with_environment(
+    /// As [`Self::start_file`], but the servers may leave out a rule of the quorum protocol. Only a test build can do
+    /// that, so it runs even if the tests are given another program.
+    pub fn start_without_rule(
         manifest: &Path,
         timeout_factor: u64,
-        variables: &[(&str, &str)],
+        rule: Option<&str>,
     ) -> Result<Self> {
         let mut local = Self::prepare(manifest, timeout_factor)?;
-        let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        local.environment = variables.iter().map(owned).collect();
+        local.without_rule = rule.map(str::to_owned);
         local.start_runtime(true)?;
         local.wait_until_ready()?;
         Ok(local)
@@ -290,7 +292,7 @@ impl Local {
             manifest: manifest.to_owned(),
             base_port: ports::free_base()?,
             timeout_factor,
-            environment: Vec::new(),
+            without_rule: None,
             runtime: None,
             directory: ScratchDirectory::new(None)?,
         })
@@ -318,7 +320,11 @@ impl Local {
     /// Spawns the runtime without waiting for readiness.
     pub fn start_runtime(&mut self, reset: bool) -> Result<()> {
         ensure!(self.runtime.is_none(), "the runtime runs");
-        let mut command = Command::new(binary::path()?);
+        let program = match self.without_rule {
+            Some(_) => binary::of_test_build()?,
+            None => binary::path()?,
+        };
+        let mut command = Command::new(program);
         command
             .arg("local")
             .arg(&self.manifest)
@@ -326,7 +332,7 @@ impl Local {
             .arg(self.data())
             .args(["--base-port", &self.base_port.to_string()])
             .args(["--timeout-factor", &self.timeout_factor.to_string()])
-            .envs(self.environment.iter().cloned())
+            .envs(self.without_rule.iter().map(|rule| (RULE_VARIABLE, rule)))
             .current_dir(self.directory.path());
         if reset {
             command.arg("--reset");
