@@ -100,10 +100,10 @@ fn more_data_than_memory_stays_within_its_bound_and_survives_restarts() -> Resul
 /// The resident code of a master in a release build. A test build has more than twice as much.
 const RELEASE_CODE: u64 = 21 * MEGABYTE;
 
-/// Returns a resident size of the server as if it had the code of a release build.
+/// Returns a resident size of the server as if it had no more code than a release build.
 fn with_release_code(server: &Server, resident: u64) -> Result<u64> {
     let code = memory_bytes(server.id(), "status", "RssFile")?;
-    Ok(resident - code + RELEASE_CODE)
+    Ok(resident - code.saturating_sub(RELEASE_CODE))
 }
 
 /// Bytes of the values, in the order in which they are written.
