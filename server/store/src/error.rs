@@ -137,6 +137,9 @@ pub enum ResyncError {
     /// A merge has begun before its instance could write the steps for the replicas.
     #[error("the merge starts again, so that the replicas of this new primary can repeat it")]
     Promoted,
+    /// The origin that wrote the steps of a merge has ended.
+    #[error("the merge ends, because this instance is no longer the primary that began it")]
+    Demoted,
     /// Too few replicas have all steps of a merge.
     #[error("the merge starts again, because too many voters have missed a part of it")]
     Missed,

@@ -7,7 +7,7 @@ use tandem_merge::{Dot, OriginIndex, Stamp, VersionVector};
 
 use super::step::Step;
 use crate::database::Database;
-use crate::error::StoreError;
+use crate::error::{ResyncError, StoreError};
 use crate::lsn::Lsn;
 
 /// Largest size of a piece.
@@ -56,8 +56,14 @@ impl Relay {
     }
 
     fn append(&self, step: &Step<'_>) -> Result<Dot, StoreError> {
-        self.database
-            .append_merge_step(self.origin, &step.encode(), self.now)
+        let step = step.encode();
+        match self
+            .database
+            .append_merge_step(self.origin, &step, self.now)
+        {
+            Err(StoreError::NotWriter) => Err(ResyncError::Demoted.into()),
+            appended => appended,
+        }
     }
 
     /// Adds an entry, without writing it.

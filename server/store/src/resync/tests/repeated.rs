@@ -210,6 +210,19 @@ fn a_merge_that_began_before_a_promotion_starts_again() {
 }
 
 #[test]
+fn a_merge_ends_when_its_primary_is_demoted() {
+    let (source, primary) = diverged(1);
+    let mut resync = begin(&source, &primary);
+    assert!(resync.scan(&primary, 1));
+    primary.database.end_origin();
+    let logged = resync.receiver.log_steps(None);
+    assert!(
+        matches!(logged, Err(StoreError::Resync(ResyncError::Demoted))),
+        "{logged:?}"
+    );
+}
+
+#[test]
 fn a_replica_that_lacks_a_piece_reports_its_failure_until_the_primary_gives_up() {
     let (a, b) = diverged(1);
     let mut replica = Replica::of(&b);
