@@ -42,6 +42,7 @@ pub use dispatch::{Shared, dispatch};
 pub use duplications::watch_duplications;
 pub use leader::Candidate;
 pub use metrics::Metrics;
+pub use sharded::watch_sharded_clusters;
 
 /// Function that runs the controllers of one kind; see [`dispatch`].
 pub type Dispatch = fn(Shared, Scope) -> LocalBoxFuture<'static, ()>;
@@ -102,7 +103,7 @@ impl PerKind for KindDispatch {
 pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) -> Result<(), Error> {
     let mut dispatchers: Vec<Dispatch> = kinds::all().map(|KindDispatch(run)| run).collect();
     dispatchers.push(|shared, scope| Box::pin(watch_duplications(shared, scope)));
-    dispatchers.push(|shared, scope| Box::pin(sharded::dispatch(shared, scope)));
+    dispatchers.push(|shared, scope| Box::pin(watch_sharded_clusters(shared, scope)));
     let is_everywhere = options.metrics_address.ip().is_unspecified();
     if is_everywhere && options.advertise_ip.is_some_and(|ip| ip.is_ipv6()) {
         let port = options.metrics_address.port();

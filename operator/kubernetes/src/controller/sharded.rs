@@ -28,6 +28,7 @@ use super::dispatch::{Shared, key_of};
 use super::metrics::ClusterState;
 use super::publish::{PROGRESS_PAUSE, patch, without_numbers};
 use crate::cache::store::Key;
+use crate::decode::from_json;
 use crate::objects::shards::Cluster;
 use crate::runtime::growth::{self, Growth, Stage};
 use crate::runtime::shards::{KubernetesShards, Report};
@@ -51,13 +52,15 @@ type Inputs = (watch::Sender<Arc<Sharding>>, watch::Sender<Arc<Cluster>>);
 struct Running {
     uid: Option<String>,
     report: watch::Sender<Report>,
+    /// The status on the API server, as the watch has last shown it.
+    stored: watch::Sender<ShardedClusterStatus>,
     /// `None` until a specification has been valid.
     inputs: Option<Inputs>,
     tasks: JoinSet<()>,
 }
 
 /// Runs the controllers of the clusters in `scope`. Never returns.
-pub(super) async fn dispatch(shared: Shared, scope: Scope) {
+pub async fn watch_sharded_clusters(shared: Shared, scope: Scope) {
     let shards = Arc::new(Shards::new());
     let streams = scope.streams().into_iter();
     let clusters = join_all(streams.map(|only| follow(&shared, &shards, only)));
@@ -73,6 +76,9 @@ async fn follow(shared: &Shared, shards: &Arc<Shards>, only: Option<String>) {
             Ok(Event::InitApply(one) | Event::Apply(one)) => {
                 let key = key_of(&one);
                 let known = all.remove(&key).filter(|it| it.uid == one.uid());
+                if let Some(known) = &known {
+                    known.stored.send_replace(stored_status(&one));
+                }
                 if one.meta().deletion_timestamp.is_none() {
                     let mut running = known.unwrap_or_else(|| Running::new(shared, &one));
                     running.take(shared, shards, &one);
@@ -93,21 +99,22 @@ async fn follow(shared: &Shared, shards: &Arc<Shards>, only: Option<String>) {
 impl Running {
     fn new(shared: &Shared, decoded: &Decoded<ShardedCluster>) -> Self {
         let key = key_of(decoded);
-        let object = decoded.object.as_ref().ok();
-        let written = object.and_then(|it| it.status.clone()).unwrap_or_default();
+        let status = stored_status(decoded);
         let (report, reports) = watch::channel(Report {
-            status: written.clone(),
-            growth: Growth::recorded(&written.conditions),
+            status: status.clone(),
+            growth: Growth::recorded(&status.conditions),
             ..Report::default()
         });
+        let stored = watch::Sender::new(status);
         let mut tasks = JoinSet::new();
         let api = shared.world.api(Some(&key.namespace));
         let panel = shared.board.add_cluster(&key.to_string());
         let shown = (panel, shared.metrics.cluster(&key));
-        tasks.spawn(write_status(api, key, shown, reports, written));
+        tasks.spawn(write_status(api, key, shown, reports, stored.subscribe()));
         Self {
             uid: decoded.uid(),
             report,
+            stored,
             inputs: None,
             tasks,
         }
@@ -156,6 +163,14 @@ impl Running {
     }
 }
 
+fn stored_status(decoded: &Decoded<ShardedCluster>) -> ShardedClusterStatus {
+    let status = match &decoded.object {
+        Ok(object) => object.status.clone(),
+        Err(rest) => from_json(&rest.data["status"]).ok(),
+    };
+    status.unwrap_or_default()
+}
+
 fn read(decoded: &Decoded<ShardedCluster>, image: &str) -> Result<Cluster, String> {
     let (Ok(object), None) = (&decoded.object, &decoded.problem) else {
         let problem = decoded.problem.as_deref().unwrap_or_default();
@@ -165,15 +180,24 @@ fn read(decoded: &Decoded<ShardedCluster>, image: &str) -> Result<Cluster, Strin
     cluster.map_err(|error| format!("spec.template: {}", chain(&error)))
 }
 
+/// Writes the status whenever it differs from the stored one, which a former leader can still overwrite. No periodic
+/// write would correct that, because this status has no time of observation.
 async fn write_status(
     api: Api<Decoded<ShardedCluster>>,
     key: Key,
     (panel, metrics): (Arc<ClusterPanel>, ClusterState),
     mut reports: watch::Receiver<Report>,
-    mut written: ShardedClusterStatus,
+    mut stored: watch::Receiver<ShardedClusterStatus>,
 ) {
+    let mut written = stored.borrow().clone();
     let mut written_at = Instant::now();
-    while reports.changed().await.is_ok() {
+    loop {
+        tokio::select! {
+            biased;
+            Ok(()) = stored.changed() => written.clone_from(&stored.borrow_and_update()),
+            Ok(()) = reports.changed() => {}
+            else => return,
+        }
         let status = compose(&reports.borrow_and_update(), &written.conditions);
         panel.update(&status);
         metrics.set(&status);

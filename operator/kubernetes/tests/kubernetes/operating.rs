@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use tandem_api::{DoubleMaster, SingleMaster, labels};
 use tandem_kubernetes::controller::{
     Candidate, Dispatch, Metrics, Shared, dispatch, manage, watch_duplications,
+    watch_sharded_clusters,
 };
 use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::watch::world::World;
@@ -25,10 +26,11 @@ pub(crate) async fn with_operator<T>(server: &Server, story: impl AsyncFnOnce(&M
     let metrics = Arc::new(Metrics::new());
     let shared = Shared::new(world, "image".into(), Arc::clone(&metrics), None);
     let candidate = Candidate::new(server.client(), "ns", "leader".into(), None, None);
-    let kinds: [Dispatch; 3] = [
+    let kinds: [Dispatch; 4] = [
         |shared, scope| Box::pin(dispatch::<SingleMaster>(shared, scope)),
         |shared, scope| Box::pin(dispatch::<DoubleMaster>(shared, scope)),
         |shared, scope| Box::pin(watch_duplications(shared, scope)),
+        |shared, scope| Box::pin(watch_sharded_clusters(shared, scope)),
     ];
     let outcome = tokio::select! {
         () = Box::pin(manage(Some(&candidate), &shared, &scope, &kinds)) => panic!("the operator has ended"),
@@ -151,4 +153,23 @@ async fn a_leader_that_was_replaced_during_a_stall_takes_no_step() {
     .await;
     assert!(server.names("persistentvolumeclaims").is_empty());
     assert!(server.names("pods").is_empty());
+}
+
+#[tokio::test]
+async fn a_status_that_a_former_leader_writes_late_is_corrected() {
+    let server = Server::new();
+    // Nothing runs for an invalid cluster, so its status has no other reason to change.
+    let cluster = json!({"apiVersion": "tandem.dev/v1alpha1", "kind": "ShardedCluster",
+        "metadata": {"generation": 1}, "spec": {"shards": 0}});
+    server.put("shardedclusters", "sc", cluster);
+    let is_true = |server: &Server| {
+        readiness(server, "shardedclusters", "sc").starts_with("InvalidSpecification")
+    };
+    with_operator(&server, async |_| {
+        server.wait("it writes the status", is_true).await;
+        let late = json!({"status": {"conditions": []}});
+        server.change("shardedclusters", "sc", &late);
+        server.wait("it corrects the status", is_true).await;
+    })
+    .await;
 }
