@@ -49,11 +49,12 @@ unsafe extern "C" {
 }
 
 /// `mi_option_purge_delay`: milliseconds until unused memory is returned to the system.
-const PURGE_DELAY: (std::ffi::c_int, std::ffi::c_long) = (15, 100);
+const PURGE_DELAY: (std::ffi::c_int, std::ffi::c_long) = (15, 10);
 
 /// Keeps the resident memory close to what is in use. Must be called first.
 pub(crate) fn configure() {
-    // With the default of one second, a server exceeds its memory budget when the sizes of the written values change.
+    // A burst of large values frees megabytes in each 10 ms. With the default of one second, and even with a tenth of
+    // it, a server exceeds its memory budget.
     mi_option_set(PURGE_DELAY.0, PURGE_DELAY.1);
     // Even the parsing of the arguments would make a huge page resident. A server enables them again if it is
     // configured so. A failure only costs memory.
