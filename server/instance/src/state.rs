@@ -432,6 +432,25 @@ impl Instance {
         })
     }
 
+    /// Adds another instance of the local group, whose address is unknown.
+    pub fn expect_sibling(&self, instance_id: &InstanceId) -> io::Result<()> {
+        let lacks = |meta: &Meta| {
+            let mut siblings = meta.siblings.iter();
+            *instance_id != meta.instance_id && siblings.all(|it| it.instance_id != *instance_id)
+        };
+        if !lacks(&self.meta.read()) {
+            return Ok(());
+        }
+        self.update(|meta| {
+            if lacks(meta) {
+                meta.siblings.push(Sibling {
+                    instance_id: instance_id.clone(),
+                    target: None,
+                });
+            }
+        })
+    }
+
     /// Sets or removes the other master of a pair that is managed manually.
     pub fn pair(&self, peer: Option<Peer>) -> io::Result<()> {
         self.update(|meta| {

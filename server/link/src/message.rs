@@ -36,7 +36,7 @@ use crate::freshness::Report;
 use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::{Origin, OriginIndex, SparseVector};
-use tandem_proto::StoredDatabase;
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::Lsn;
 
 /// Marks an unsolicited `Pong`, by which a receiver reports that a long frame is still arriving.
@@ -152,6 +152,8 @@ pub enum Message<'a> {
         /// All reservations.
         all: Box<Reservations>,
     },
+    /// The primary that the source follows, directly or through other replicas; `None` once it follows none.
+    Primary(Option<InstanceId>),
     /// Heartbeat request.
     Ping {
         /// Unix milliseconds by the sender's clock.

@@ -16,5 +16,6 @@ pub mod throttle;
 pub mod view;
 pub mod window;
 
+pub(crate) mod chain;
 pub(crate) mod milestone;
 pub(crate) mod origins;

@@ -5,7 +5,7 @@ use super::hello_codec::{
     mode_byte, put_hello, put_refusal, put_welcome, take_hello, take_mode, take_refusal,
     take_welcome,
 };
-use super::text::take_reason;
+use super::text::{take_id, take_reason};
 use super::{Ack, Message, MessageError, Rows};
 use crate::freshness::Report;
 use crate::proof::{Challenge, PROOFS_MAX, Proof};
@@ -50,6 +50,7 @@ pub(super) mod kind {
     pub(in crate::message) const AUDIT_ANSWER: u8 = 31;
     pub(in crate::message) const CONFLICTS: u8 = 32;
     pub(in crate::message) const FRESHNESS: u8 = 33;
+    pub(in crate::message) const PRIMARY: u8 = 34;
     pub(in crate::message) const RANGE_REQUEST: u8 = 40;
     pub(in crate::message) const RANGE_ANSWER: u8 = 41;
     pub(in crate::message) const CALL: u8 = 42;
@@ -143,6 +144,8 @@ impl Message<'_> {
                 out.push(kind::BYE);
                 put_prefixed(out, reason.as_bytes());
             }
+            Self::Primary(None) => out.push(kind::PRIMARY),
+            Self::Primary(Some(id)) => put_prefixed(tagged(out, kind::PRIMARY), id.as_bytes()),
             Self::Conflicts { packed } => tagged(out, kind::CONFLICTS).extend_from_slice(packed),
             Self::Freshness(report) => report.encode(tagged(out, kind::FRESHNESS)),
             Self::AuditQuestion { .. } | Self::AuditAnswer { .. } => self.put_audit(out),
@@ -342,6 +345,8 @@ impl Message<'_> {
                 clock_ms: r.varint("clock")?,
                 asked_ms: r.varint("asked clock")?,
             },
+            kind::PRIMARY if r.is_empty() => Message::Primary(None),
+            kind::PRIMARY => Message::Primary(Some(take_id(r, "instance id")?.into())),
             kind::BYE => Message::Bye {
                 reason: take_reason(r)?,
             },

@@ -18,7 +18,12 @@ impl Lane {
     pub fn of(payload: &[u8]) -> Self {
         match payload.first() {
             Some(
-                &(kind::PING | kind::PONG | kind::RESERVATIONS | kind::BYE | kind::AUDIT_QUESTION),
+                &(kind::PING
+                | kind::PONG
+                | kind::RESERVATIONS
+                | kind::PRIMARY
+                | kind::BYE
+                | kind::AUDIT_QUESTION),
             ) => Self::Control,
             Some(&(kind::FULL_OUTLINE | kind::FULL_PART | kind::FULL_SLICE)) => Self::State,
             _ => Self::Log,

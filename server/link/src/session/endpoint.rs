@@ -3,6 +3,7 @@
 
 use crate::quorum::Quorum;
 use crate::run::RUN_STEP;
+use crate::session::chain::Chain;
 use crate::session::hearing::Hearing;
 use crate::session::paused::PausedResyncs;
 use crate::session::replicas::Replicas;
@@ -39,6 +40,8 @@ pub struct Endpoint {
     pub quorum: Arc<Quorum>,
     /// The signs of life of the leader, for elections.
     pub hearing: Arc<Hearing>,
+    /// The instances that a replica follows.
+    pub chain: Chain,
     views: Mutex<Views>,
 }
 
@@ -70,6 +73,7 @@ impl Endpoint {
             served: Served::default(),
             quorum: Arc::default(),
             hearing: Arc::default(),
+            chain: Chain::default(),
             views: Mutex::default(),
         }
     }

@@ -249,7 +249,7 @@ fn retention(server: &Server) -> Retention {
     }
 }
 
-/// Stores the addresses of the linked instances of the local group.
+/// Stores the addresses of the linked instances of the local group, and the id of the primary.
 fn record_siblings(server: &Server) {
     let Some(links) = server.links() else { return };
     let meta = server.instance.meta();
@@ -278,5 +278,14 @@ fn record_siblings(server: &Server) {
                 "failed to store the address of an instance of the group"
             );
         }
+    }
+    if meta.role == StoredRole::Replica
+        && let Some(primary) = links.endpoint().chain.head()
+        && let Err(error) = server.instance.expect_sibling(&primary)
+    {
+        tracing::warn!(
+            error = &error as &dyn std::error::Error,
+            "failed to store the id of the primary"
+        );
     }
 }

@@ -342,3 +342,39 @@ fn the_failed_log_of_a_partition_that_has_left_is_reported() {
 
     assert!(world.status(A).poisoned);
 }
+
+/// Returns the number of expired keys that an instance removes. The first pass may only write a heartbeat.
+fn sweep_at(world: &mut World, at: usize) -> u64 {
+    let database = world.database(at);
+    let before = world.report.swept;
+    for _ in 0..2 {
+        world.sweep(at, &database).unwrap();
+    }
+    world.report.swept - before
+}
+
+#[test]
+fn a_replica_of_a_replica_waits_for_the_last_renewal_of_the_primary() {
+    let mut world = World::unmanaged(3);
+    world.appoint(A, 1);
+    world.write(A, "SET lease 1 PX 3000");
+    world.write(A, "SET other 1 PX 3000");
+    world.attach(B, A, 1);
+    world.attach(C, B, 1);
+    world.reach("the chain has the key", |it| !it.lacks(C, A));
+    world.idle(2_000);
+    world.cut(A, B, EVER);
+    world.cut(A, C, EVER);
+    world.write(A, "PERSIST lease");
+    world.order(A, &Command::Demote { epoch: Epoch(1) });
+
+    world.appoint(C, 2);
+    world.attach(B, C, 2);
+    world.idle(5_000);
+    assert_eq!(sweep_at(&mut world, C), 0);
+
+    world.heal();
+    world.attach(A, C, 2);
+    world.idle(2_000);
+    assert_eq!(sweep_at(&mut world, C), 1, "only the other key is removed");
+}

@@ -30,6 +30,11 @@ impl World {
         // A replica may reach the switch at any stage of its preparation.
         while !merges.is_empty() && self.random.below(4) > 0 && merges.prepare() {}
         let instance = &mut self.instances[at];
+        if instance.identity.role() == StoredRole::Replica {
+            let primary = instance.endpoint.chain.head();
+            let primary = primary.filter(|it| *it != instance.name);
+            instance.identity.siblings.extend(primary);
+        }
         let route = instance.front.routing.stored();
         instance.identity.route = route.or(instance.identity.route.take());
         instance.synced_ms = instance.clocks(self.now_ms).uptime_ms;

@@ -27,6 +27,7 @@ pub fn control(
         Message::Reservations { clock_ms, all } => {
             endpoint.reservations.set_announced(clock_ms, *all, now);
         }
+        Message::Primary(primary) => endpoint.chain.hear(primary),
         Message::Pong {
             asked_ms: AILING,
             clock_ms,

@@ -65,6 +65,8 @@ pub struct ReceiverSession {
     kind: LinkKind,
     source_id: InstanceId,
     source_run: u64,
+    /// Keeps the source of a replica in its [chain](Endpoint::chain).
+    _followed: Option<Arc<InstanceId>>,
     /// The group of a replica in Async mode.
     async_group: Option<ServerId>,
     pub(super) databases: BTreeMap<StoredDatabase, Incoming>,
@@ -111,11 +113,13 @@ impl ReceiverSession {
             };
         }
         let is_unwanted = hello.kind == LinkKind::Handover && !quorum.accepts_records_of(welcome);
-        let is_async_replica = hello.kind == LinkKind::Replica && voting.is_none();
+        let is_replica = hello.kind == LinkKind::Replica;
+        let is_async_replica = is_replica && voting.is_none();
         let mut session = Self {
             endpoint: Arc::clone(endpoint),
             kind: hello.kind,
             source_run: welcome.run,
+            _followed: is_replica.then(|| endpoint.chain.open(&welcome.instance_id)),
             async_group: is_async_replica.then_some(welcome.server_id),
             source_id: welcome.instance_id.clone(),
             databases: BTreeMap::new(),

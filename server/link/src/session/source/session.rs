@@ -17,8 +17,8 @@ use crate::session::state::state_of;
 use crate::session::window::Window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tandem_proto::StoredDatabase;
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::database::Sending;
 use tandem_store::log::RecentBudget;
 use tandem_store::{Database, Lsn, Store};
@@ -55,6 +55,8 @@ pub struct SourceSession {
     last: StoredDatabase,
     /// Version of the reservations that were announced last; 0 for none.
     reservations: u64,
+    /// The primary that was announced last.
+    primary: Option<InstanceId>,
     /// Present if the receiver is a replica of a leader.
     pulse: Option<Pulse>,
     /// Limits the unsent records that are kept in memory for such a replica.
@@ -125,6 +127,7 @@ impl SourceSession {
             sends_all: true,
             last: StoredDatabase(0),
             reservations: 0,
+            primary: None,
             pulse: term.map(Pulse::new),
             budget: RecentBudget::new(RECENT_BATCHES_MAX * settings.sizes.bytes),
             behind: Vec::new(),
@@ -412,11 +415,20 @@ impl SourceSession {
         if matches!(self.receiver.owner, Some(Owner::Replica(_))) {
             let reservations = &self.endpoint.reservations;
             reservations.announce(&mut self.reservations, now, out);
+            self.announce_primary(out);
         }
         Message::Ping {
             clock_ms: now.wall_ms,
         }
         .encode(out);
         Ok(())
+    }
+
+    fn announce_primary(&mut self, out: &mut Vec<u8>) {
+        let primary = self.endpoint.chain.head();
+        if primary != self.primary && self.hello.version >= Version::MERGE_STEPS {
+            self.primary.clone_from(&primary);
+            Message::Primary(primary).encode(out);
+        }
     }
 }

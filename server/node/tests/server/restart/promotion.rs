@@ -52,6 +52,19 @@ fn promote_and_restart(primary: u16) {
 }
 
 #[test]
+fn a_replica_of_a_replica_remembers_the_primary() {
+    let primary = Site::start(&["--server-id", "1"]);
+    let middle = replica_of(primary.port, false);
+    let mut last = replica_of(middle.port, false);
+    let id = primary.status().instance_id;
+    let knows_it = |site: &Site| site.status().siblings.contains(&id);
+    until("it knows whose last writes it may lack", || knows_it(&last));
+    drop(primary);
+    last.restart();
+    assert!(knows_it(&last));
+}
+
+#[test]
 fn a_promotion_survives_a_restart() {
     let primary = Site::start(&["--server-id", "1"]);
     promote_and_restart(primary.port);
