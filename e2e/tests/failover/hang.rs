@@ -15,7 +15,7 @@ use tandem_proto::{Epoch, ServerId};
 
 use super::support::{
     TIMEOUT_FACTOR, assert_rw_is_at, new_master, nothing_is_lost, pair, peer_of, target,
-    wait_until_restored, write_manifest, writer,
+    wait_for_report, wait_until_restored, write_manifest, writer,
 };
 
 /// Number of writes that are in flight while the process is suspended.
@@ -103,6 +103,20 @@ fn a_primary_that_stays_hung_is_killed_and_returns_as_a_replica() {
     assert_eq!(back.role, "replica");
     assert_ne!(back.pid, old.pid, "the hung process was replaced");
     nothing_is_lost(&story, &local, &ledger);
+}
+
+#[test]
+fn a_hung_instance_is_not_reported_as_starting() {
+    let _story = Story::begin();
+    let local = Local::start("single-master.yaml", TIMEOUT_FACTOR).unwrap();
+    let replica = local.report().unwrap().replica().unwrap().clone();
+    local.signal(&replica.name, Signal::STOP).unwrap();
+    let report = wait_for_report(&local, "a hung replica", |report| {
+        let member = report.member(&replica.name);
+        member.is_ok_and(|it| it.role == "hung")
+    });
+    send(replica.pid.unwrap(), Signal::CONT).unwrap();
+    assert!(!report.is("Progressing"), "{:?}", report.conditions);
 }
 
 /// Checks that the report names two witnesses of the failure: the operator, and a replica or peer.

@@ -274,19 +274,9 @@ fn restore(
             service.address.clone_from(&known.address);
         }
     }
-    // For an unreachable instance, use the runtime's view.
-    for member in status
-        .members
-        .iter_mut()
-        .filter(|member| member.role == "starting")
-    {
-        let known = published.status.member(&member.name);
-        if let Some(known) = known.filter(|_| is_running) {
-            member.clone_from(known);
-        }
-    }
     status.waits_for.clear();
     if is_running {
+        describe_silent(status, &published.status);
         status.waits_for.clone_from(&published.status.waits_for);
         for kind in [ObstacleKind::UsersRefused, ObstacleKind::ConfigIgnored] {
             let (name, ..) = kind.condition();
@@ -322,6 +312,28 @@ fn restore(
                     "only a quorum that elects fails over; start `tandem local` again".into();
                 condition.status = ConditionStatus::Unknown;
             }
+        }
+    }
+}
+
+/// Takes the runtime's view of the instances that have not answered. After one question, the planner cannot tell an
+/// instance that hangs from one that starts.
+fn describe_silent(status: &mut FleetStatus, published: &FleetStatus) {
+    let mut is_noticed = false;
+    for member in &mut status.members {
+        if member.role == "starting"
+            && let Some(known) = published.member(&member.name)
+        {
+            is_noticed |= known.silent_ms.is_some();
+            member.clone_from(known);
+        }
+    }
+    for condition in &mut status.conditions {
+        if is_noticed
+            && ["Redundant", "Progressing"].contains(&condition.kind.as_str())
+            && let Some(known) = published.condition(&condition.kind)
+        {
+            condition.clone_from(known);
         }
     }
 }
