@@ -12,9 +12,10 @@ const CARGO_VARIABLE: &str = "CARGO_BIN_EXE_tandem";
 
 /// Returns the path of the binary.
 pub fn path() -> Result<PathBuf> {
-    let path = std::env::var_os(BINARY_VARIABLE).or_else(|| std::env::var_os(CARGO_VARIABLE));
-    path.map(PathBuf::from)
-        .with_context(|| format!("run this test with `cargo test`, or set {BINARY_VARIABLE}"))
+    match std::env::var_os(BINARY_VARIABLE) {
+        Some(path) => Ok(path.into()),
+        None => of_test_build().with_context(|| format!("{BINARY_VARIABLE} is not set")),
+    }
 }
 
 /// Returns the path of the binary that cargo has built with the tests.

@@ -7,6 +7,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
@@ -150,8 +151,8 @@ fn overrule_twice(loser: Instance, winner: Instance, instances: &[Instance]) -> 
     for command in ["DEBUG CUT-LINKS 60000", "SET hot first", "SET hot second"] {
         reply(loser, command)?;
     }
-    // The winner must have the later time.
-    moment();
+    // The winner must have the later time, and the clocks of servers differ by a few milliseconds.
+    std::thread::sleep(Duration::from_millis(100));
     reply(winner, "SET hot third")?;
     reply(loser, "DEBUG CUT-LINKS 0")?;
     wait_for("a folded conflict", TIMEOUT, || {
