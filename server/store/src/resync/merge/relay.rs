@@ -75,9 +75,13 @@ impl Relay {
         self.pending.len() >= PIECE_BYTES
     }
 
-    /// Writes the entries so far. Waits while the replicas of a quorum are behind.
+    /// Writes the entries so far. Waits while the replicas of a quorum are behind. Fails after a demotion even without
+    /// entries, because the merged state would be ahead of the new primary.
     pub(super) fn flush(&mut self) -> Result<(), StoreError> {
         let database = &self.database;
+        if database.own() != Some(self.origin) {
+            return Err(ResyncError::Demoted.into());
+        }
         for bytes in std::mem::take(&mut self.pending).chunks(PIECE_BYTES) {
             let needed = Lsn(database
                 .last_record()

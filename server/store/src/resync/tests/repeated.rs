@@ -223,6 +223,22 @@ fn a_merge_ends_when_its_primary_is_demoted() {
 }
 
 #[test]
+fn a_demoted_primary_does_not_switch_to_a_merge_that_is_ready() {
+    let (source, primary) = diverged(1);
+    let before = primary.digest();
+    let mut resync = scanned(&source, &primary);
+    assert!(resync.is_ready());
+    resync.receiver.log_steps(None).unwrap();
+    primary.database.end_origin();
+    let switched = resync.receiver.switch();
+    assert!(matches!(
+        switched,
+        Err(StoreError::Resync(ResyncError::Demoted))
+    ));
+    assert_eq!(primary.digest(), before);
+}
+
+#[test]
 fn a_replica_that_lacks_a_piece_reports_its_failure_until_the_primary_gives_up() {
     let (a, b) = diverged(1);
     let mut replica = Replica::of(&b);
