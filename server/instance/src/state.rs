@@ -26,6 +26,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Instant;
 use tandem_config::deployment::name as deployment_name;
 use tandem_config::{Config, Secret};
+use tandem_link::InstanceIds;
 use tandem_link::duplication::Catalog;
 use tandem_link::quorum::{Quorum, StandingFile};
 use tandem_link::role::RoleMachine;
@@ -432,22 +433,22 @@ impl Instance {
         })
     }
 
-    /// Adds another instance of the local group, whose address is unknown.
-    pub fn expect_sibling(&self, instance_id: &InstanceId) -> io::Result<()> {
-        let lacks = |meta: &Meta| {
-            let mut siblings = meta.siblings.iter();
-            *instance_id != meta.instance_id && siblings.all(|it| it.instance_id != *instance_id)
+    /// Adds other instances of the local group, whose addresses are unknown.
+    pub fn expect_siblings(&self, mut ids: InstanceIds) -> io::Result<()> {
+        let is_known = |meta: &Meta, id: &InstanceId| {
+            *id == meta.instance_id || meta.siblings.iter().any(|it| it.instance_id == *id)
         };
-        if !lacks(&self.meta.read()) {
+        ids.retain(|id| !is_known(&self.meta.read(), id));
+        if ids.is_empty() {
             return Ok(());
         }
         self.update(|meta| {
-            if lacks(meta) {
-                meta.siblings.push(Sibling {
-                    instance_id: instance_id.clone(),
+            ids.retain(|id| !is_known(meta, id));
+            meta.siblings
+                .extend(ids.into_iter().map(|instance_id| Sibling {
+                    instance_id,
                     target: None,
-                });
-            }
+                }));
         })
     }
 

@@ -40,7 +40,7 @@ impl Version {
     /// The receiver can read JSON in the packed form. Release 9b2ca238.
     pub const PACKED_JSON: Self = Self::new(3, 0);
     /// The receiver can repeat a merge from the steps in the log, and reads
-    /// [`Message::Primary`](crate::message::Message::Primary).
+    /// [`Message::Chain`](crate::message::Message::Chain).
     pub const MERGE_STEPS: Self = Self::new(4, 0);
     /// The version of this release.
     pub const CURRENT: Self = Self::MERGE_STEPS;

@@ -35,8 +35,9 @@ use crate::earlier::Version;
 use crate::freshness::Report;
 use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
+use crate::session::chain::InstanceIds;
 use tandem_merge::{Origin, OriginIndex, SparseVector};
-use tandem_proto::{InstanceId, StoredDatabase};
+use tandem_proto::StoredDatabase;
 use tandem_store::Lsn;
 
 /// Marks an unsolicited `Pong`, by which a receiver reports that a long frame is still arriving.
@@ -152,8 +153,8 @@ pub enum Message<'a> {
         /// All reservations.
         all: Box<Reservations>,
     },
-    /// The primary that the source follows, directly or through other replicas; `None` once it follows none.
-    Primary(Option<InstanceId>),
+    /// The instances beyond the sender in a [chain](crate::Chain) of replicas. The source sends the first one.
+    Chain(InstanceIds),
     /// Heartbeat request.
     Ping {
         /// Unix milliseconds by the sender's clock.

@@ -196,7 +196,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
             clock_ms: 1,
             all: Box::new(reservations),
         },
-        Message::Primary(Some("0123abcd".into())),
+        Message::Chain(["0123abcd".into()].into()),
         Message::FullBegin {
             database,
             mode: FullMode::Replace,

@@ -42,7 +42,7 @@ pub fn admit(mut message: Message<'_>, number: StoredDatabase) -> Option<Message
         | Message::Proved(_)
         | Message::Refuse(_)
         | Message::Reservations { .. }
-        | Message::Primary(_)
+        | Message::Chain(_)
         | Message::AuditQuestion { .. }
         | Message::AuditAnswer { .. }
         | Message::Conflicts { .. }

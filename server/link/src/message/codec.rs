@@ -10,6 +10,7 @@ use super::{Ack, Message, MessageError, Rows};
 use crate::freshness::Report;
 use crate::proof::{Challenge, PROOFS_MAX, Proof};
 use crate::reservations::{Frontier, Reservations};
+use crate::session::chain::{IDS_MAX, InstanceIds};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, SparseVector};
 use tandem_proto::StoredDatabase;
@@ -50,7 +51,7 @@ pub(super) mod kind {
     pub(in crate::message) const AUDIT_ANSWER: u8 = 31;
     pub(in crate::message) const CONFLICTS: u8 = 32;
     pub(in crate::message) const FRESHNESS: u8 = 33;
-    pub(in crate::message) const PRIMARY: u8 = 34;
+    pub(in crate::message) const CHAIN: u8 = 34;
     pub(in crate::message) const RANGE_REQUEST: u8 = 40;
     pub(in crate::message) const RANGE_ANSWER: u8 = 41;
     pub(in crate::message) const CALL: u8 = 42;
@@ -144,8 +145,7 @@ impl Message<'_> {
                 out.push(kind::BYE);
                 put_prefixed(out, reason.as_bytes());
             }
-            Self::Primary(None) => out.push(kind::PRIMARY),
-            Self::Primary(Some(id)) => put_prefixed(tagged(out, kind::PRIMARY), id.as_bytes()),
+            Self::Chain(names) => put_ids(names, tagged(out, kind::CHAIN)),
             Self::Conflicts { packed } => tagged(out, kind::CONFLICTS).extend_from_slice(packed),
             Self::Freshness(report) => report.encode(tagged(out, kind::FRESHNESS)),
             Self::AuditQuestion { .. } | Self::AuditAnswer { .. } => self.put_audit(out),
@@ -345,8 +345,7 @@ impl Message<'_> {
                 clock_ms: r.varint("clock")?,
                 asked_ms: r.varint("asked clock")?,
             },
-            kind::PRIMARY if r.is_empty() => Message::Primary(None),
-            kind::PRIMARY => Message::Primary(Some(take_id(r, "instance id")?.into())),
+            kind::CHAIN => Message::Chain(take_ids(r)?),
             kind::BYE => Message::Bye {
                 reason: take_reason(r)?,
             },
@@ -502,4 +501,21 @@ fn take_proofs(r: &mut Reader<'_>, count_max: usize) -> Result<Vec<Proof>, Decod
 fn take_fixed(r: &mut Reader<'_>, what: &'static str) -> Result<[u8; 32], DecodeError> {
     let bytes = r.bytes(32, what)?;
     bytes.try_into().map_err(|_| r.error(what))
+}
+
+fn put_ids(names: &InstanceIds, out: &mut Vec<u8>) {
+    for id in names {
+        put_prefixed(out, id.as_bytes());
+    }
+}
+
+fn take_ids(r: &mut Reader<'_>) -> Result<InstanceIds, DecodeError> {
+    let mut names = InstanceIds::new();
+    while !r.is_empty() {
+        let is_new = names.insert(take_id(r, "instance id")?.into());
+        if !is_new || names.len() > IDS_MAX {
+            return Err(r.error("instances of a chain"));
+        }
+    }
+    Ok(names)
 }

@@ -21,7 +21,7 @@ impl Lane {
                 &(kind::PING
                 | kind::PONG
                 | kind::RESERVATIONS
-                | kind::PRIMARY
+                | kind::CHAIN
                 | kind::BYE
                 | kind::AUDIT_QUESTION),
             ) => Self::Control,

@@ -206,8 +206,8 @@ fn others() -> Vec<Message<'static>> {
         },
         Message::AuditAnswer { answer: b"keys" },
         Message::Conflicts { packed: b"entries" },
-        Message::Primary(Some("0123abcd".into())),
-        Message::Primary(None),
+        Message::Chain(["0123abcd".into(), "4567".into()].into()),
+        Message::Chain([].into()),
         Message::Publication {
             database: StoredDatabase(2),
             publisher: u64::MAX - 1,

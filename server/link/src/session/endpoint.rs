@@ -40,7 +40,7 @@ pub struct Endpoint {
     pub quorum: Arc<Quorum>,
     /// The signs of life of the leader, for elections.
     pub hearing: Arc<Hearing>,
-    /// The instances that a replica follows.
+    /// The instances that this one follows, and those that follow it.
     pub chain: Chain,
     views: Mutex<Views>,
 }

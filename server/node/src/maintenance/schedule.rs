@@ -249,7 +249,7 @@ fn retention(server: &Server) -> Retention {
     }
 }
 
-/// Stores the addresses of the linked instances of the local group, and the id of the primary.
+/// Stores the addresses of the linked instances of the local group, and the ids of all that this one follows.
 fn record_siblings(server: &Server) {
     let Some(links) = server.links() else { return };
     let meta = server.instance.meta();
@@ -280,12 +280,13 @@ fn record_siblings(server: &Server) {
         }
     }
     if meta.role == StoredRole::Replica
-        && let Some(primary) = links.endpoint().chain.head()
-        && let Err(error) = server.instance.expect_sibling(&primary)
+        && let Err(error) = server
+            .instance
+            .expect_siblings(links.endpoint().chain.above())
     {
         tracing::warn!(
             error = &error as &dyn std::error::Error,
-            "failed to store the id of the primary"
+            "failed to store the ids of the instances that this one follows"
         );
     }
 }

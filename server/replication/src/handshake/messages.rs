@@ -84,7 +84,7 @@ pub(crate) fn welcome(
     let lost = shared.instance.meta().lost_databases;
     let mut databases = answer_databases(
         &shared.instance.store,
-        &shared.endpoint.reservations,
+        &shared.endpoint,
         hello,
         decision.same_cluster,
     )?;

@@ -243,9 +243,10 @@ impl Links {
         self.replica_satisfies(instance_id, Receiver::reaches)
     }
 
-    /// Whether this instance holds everything that a linked replica is known to hold.
+    /// Whether this instance holds everything that a replica is known to hold, which may follow it through others.
     pub fn holds_all_of(&self, instance_id: &InstanceId) -> bool {
         self.replica_satisfies(instance_id, Receiver::is_within)
+            || self.shared.endpoint.chain.is_vouched_for(instance_id)
     }
 
     /// Returns the longest time since a message from any other instance of the group. One without a link is silent.

@@ -140,12 +140,7 @@ pub(crate) fn answer(
     }
     check_not_cloned(store, source.own(), held)
         .map_err(|refusal| LinkEnd::broken("cloned", &refusal))?;
-    let databases = answer_databases(
-        store,
-        &source.endpoint.reservations,
-        hello,
-        decision.same_cluster,
-    );
+    let databases = answer_databases(store, &source.endpoint, hello, decision.same_cluster);
     let mut databases = databases.map_err(|error| LinkEnd::at_store(&error))?;
     tampering::answers(&mut databases, sabotage);
     Ok(Ok(Welcome {

@@ -355,14 +355,9 @@ fn sweep_at(world: &mut World, at: usize) -> u64 {
 
 #[test]
 fn a_replica_of_a_replica_waits_for_the_last_renewal_of_the_primary() {
-    let mut world = World::unmanaged(3);
-    world.appoint(A, 1);
-    world.write(A, "SET lease 1 PX 3000");
+    let mut world = chain();
     world.write(A, "SET other 1 PX 3000");
-    world.attach(B, A, 1);
-    world.attach(C, B, 1);
-    world.reach("the chain has the key", |it| !it.lacks(C, A));
-    world.idle(2_000);
+    world.reach("the chain has both keys", |it| !it.lacks(C, A));
     world.cut(A, B, EVER);
     world.cut(A, C, EVER);
     world.write(A, "PERSIST lease");
@@ -377,4 +372,47 @@ fn a_replica_of_a_replica_waits_for_the_last_renewal_of_the_primary() {
     world.attach(A, C, 2);
     world.idle(2_000);
     assert_eq!(sweep_at(&mut world, C), 1, "only the other key is removed");
+}
+
+/// Returns the chain `A <- B <- C` with a key that expires, after `C` has learnt of `A`.
+fn chain() -> World {
+    let mut world = World::unmanaged(3);
+    world.appoint(A, 1);
+    world.write(A, "SET lease 1 PX 4000");
+    world.attach(B, A, 1);
+    world.attach(C, B, 1);
+    world.reach("the last replica knows the primary", |it| {
+        it.instances[C].identity.siblings.contains(&it.name(A)) && !it.lacks(C, A)
+    });
+    world
+}
+
+/// Turns the chain into `C <- B <- A`.
+fn reverse(world: &mut World) {
+    world.order(A, &Command::Demote { epoch: Epoch(1) });
+    world.appoint(C, 2);
+    world.attach(B, C, 2);
+    world.heal();
+    world.attach(A, B, 2);
+    world.idle(6_000);
+}
+
+#[test]
+fn a_former_primary_that_returns_below_a_replica_holds_up_no_expiry() {
+    let mut world = chain();
+    reverse(&mut world);
+    assert_eq!(sweep_at(&mut world, C), 1);
+}
+
+#[test]
+fn a_former_primary_with_late_writes_is_refused_by_a_replica() {
+    let mut world = chain();
+    world.cut(A, B, EVER);
+    world.write(A, "PERSIST lease");
+    reverse(&mut world);
+    assert!(!world.shows(A, B, LinkState::Streaming));
+    assert_eq!(sweep_at(&mut world, C), 0);
+
+    world.attach(A, C, 2);
+    world.reach("the primary has the late write", |it| !it.lacks(C, A));
 }

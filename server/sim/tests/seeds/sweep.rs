@@ -120,6 +120,13 @@ impl World {
 
     /// Whether a replica is linked, and is known to hold nothing that its primary lacks.
     fn holds_all_of(&self, at: usize, instance_id: &InstanceId) -> bool {
+        if self.instances[at]
+            .endpoint
+            .chain
+            .is_vouched_for(instance_id)
+        {
+            return true;
+        }
         let replica = self.linked_replica(at, instance_id);
         replica.is_some_and(|replica| {
             let mut databases = self.instances[at].databases();

@@ -31,9 +31,9 @@ impl World {
         while !merges.is_empty() && self.random.below(4) > 0 && merges.prepare() {}
         let instance = &mut self.instances[at];
         if instance.identity.role() == StoredRole::Replica {
-            let primary = instance.endpoint.chain.head();
-            let primary = primary.filter(|it| *it != instance.name);
-            instance.identity.siblings.extend(primary);
+            let mut above = instance.endpoint.chain.above();
+            above.remove(&instance.name);
+            instance.identity.siblings.extend(above);
         }
         let route = instance.front.routing.stored();
         instance.identity.route = route.or(instance.identity.route.take());

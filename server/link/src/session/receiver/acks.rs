@@ -3,6 +3,7 @@
 use crate::clock::Now;
 use crate::message::{Ack, Message, Rows};
 use crate::reservations::Frontier;
+use crate::session::chain::InstanceIds;
 use crate::session::endpoint::Endpoint;
 use crate::session::origins::announce_origins;
 use crate::session::replicas::encode_report;
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use tandem_lock::{Mutex, order};
 use tandem_merge::VersionVector;
 use tandem_proto::StoredDatabase;
+use tandem_proto::status::LinkKind;
 use tandem_store::resync::{Preparation, RepeatedMerges};
 use tandem_store::{Database, Lsn};
 
@@ -55,6 +57,8 @@ pub struct Acks {
     /// Whether the source has a reservation for this receiver.
     has_reservation: bool,
     merges: Arc<RepeatedMerges>,
+    /// For a replica: the instances below it that it has named last.
+    named: Option<Mutex<InstanceIds, order::Innermost>>,
 }
 
 impl std::fmt::Debug for Acks {
@@ -64,12 +68,18 @@ impl std::fmt::Debug for Acks {
 }
 
 impl Acks {
-    pub(super) fn new(has_reservation: bool, merges: &Arc<RepeatedMerges>, now: Now) -> Self {
+    pub(super) fn new(
+        kind: LinkKind,
+        has_reservation: bool,
+        merges: &Arc<RepeatedMerges>,
+        now: Now,
+    ) -> Self {
         Self {
             accounts: Mutex::default(),
             last_sent_ms: Mutex::new((now.uptime_ms, now.uptime_ms)),
             has_reservation,
             merges: Arc::clone(merges),
+            named: (kind == LinkKind::Replica).then(Mutex::default),
         }
     }
 
@@ -187,10 +197,22 @@ impl Acks {
         }
         if now.since(last_sent_ms.1) >= PING_PERIOD_MS {
             last_sent_ms.1 = now.uptime_ms;
+            self.name_replicas(endpoint, out);
             Message::Ping {
                 clock_ms: now.wall_ms,
             }
             .encode(out);
+        }
+    }
+
+    fn name_replicas(&self, endpoint: &Endpoint, out: &mut Vec<u8>) {
+        if let Some(named) = &self.named
+            && endpoint.chain.source_listens()
+        {
+            let below = endpoint.chain.below();
+            if std::mem::replace(&mut *named.lock(), below.clone()) != below {
+                Message::Chain(below).encode(out);
+            }
         }
     }
 

@@ -27,7 +27,7 @@ pub fn control(
         Message::Reservations { clock_ms, all } => {
             endpoint.reservations.set_announced(clock_ms, *all, now);
         }
-        Message::Primary(primary) => endpoint.chain.hear(primary),
+        Message::Chain(above) => endpoint.chain.hear_source(above),
         Message::Pong {
             asked_ms: AILING,
             clock_ms,

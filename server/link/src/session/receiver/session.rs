@@ -12,6 +12,7 @@ use crate::earlier::Version;
 use crate::message::{
     FullMode, Hello, Lead, Message, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
 };
+use crate::session::chain::Linked;
 use crate::session::endpoint::Endpoint;
 use crate::session::hearing::{LinkNumber, Stage};
 use crate::session::host::Host;
@@ -66,7 +67,7 @@ pub struct ReceiverSession {
     source_id: InstanceId,
     source_run: u64,
     /// Keeps the source of a replica in its [chain](Endpoint::chain).
-    _followed: Option<Arc<InstanceId>>,
+    _followed: Option<Arc<Linked>>,
     /// The group of a replica in Async mode.
     async_group: Option<ServerId>,
     pub(super) databases: BTreeMap<StoredDatabase, Incoming>,
@@ -119,12 +120,17 @@ impl ReceiverSession {
             endpoint: Arc::clone(endpoint),
             kind: hello.kind,
             source_run: welcome.run,
-            _followed: is_replica.then(|| endpoint.chain.open(&welcome.instance_id)),
+            _followed: is_replica.then(|| endpoint.chain.link_source(&welcome.instance_id)),
             async_group: is_async_replica.then_some(welcome.server_id),
             source_id: welcome.instance_id.clone(),
             databases: BTreeMap::new(),
             refused: BTreeMap::new(),
-            acks: Arc::new(Acks::new(has_reservation, &endpoint.merges, now)),
+            acks: Arc::new(Acks::new(
+                hello.kind,
+                has_reservation,
+                &endpoint.merges,
+                now,
+            )),
             progress: Progress::default(),
             may_pause: true,
             estimate: Estimate::default(),

@@ -4,9 +4,9 @@ use super::prefix::Prefix;
 use crate::message::{
     FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, WelcomeDatabase,
 };
+use crate::session::endpoint::Endpoint;
 use crate::session::handshake::{Held, Overlap, judge, shorten};
 use crate::session::replicas::repeats_merges;
-use crate::session::reservation_table::ReservationTable;
 use crate::session::state::state_of;
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, VersionVector};
@@ -18,7 +18,7 @@ use tandem_store::{Store, StoreError};
 /// decisions. `is_same_cluster` says whether both sides named the same data set in the handshake.
 pub fn answer_databases(
     store: &Store,
-    reservations: &ReservationTable,
+    endpoint: &Endpoint,
     hello: &Hello,
     is_same_cluster: bool,
 ) -> Result<Vec<WelcomeDatabase>, StoreError> {
@@ -45,7 +45,8 @@ pub fn answer_databases(
     );
     // A removed group that rejoins must never hold only the beginning of the log. That would look like its old data,
     // and the next handshake would refuse it.
-    let removed = reservations
+    let removed = endpoint
+        .reservations
         .removed()
         .remove(&hello.server_id)
         .unwrap_or_default();
@@ -54,6 +55,7 @@ pub fn answer_databases(
     let is_empty = |it: &HelloDatabase| it.vv.is_empty();
     let is_new = hello.kind == LinkKind::Replica && hello.databases.iter().all(is_empty);
     let filling = (is_new && store.is_partitioned()).then_some(FullMode::Replace);
+    let is_in_chain = hello.kind == LinkKind::Replica && endpoint.chain.follows();
     let answer = |(number, theirs): (StoredDatabase, &HelloDatabase)| {
         let mut theirs = theirs.clone();
         if store.place(number).is_absent() {
@@ -81,9 +83,22 @@ pub fn answer_databases(
         {
             theirs.requested_resync.get_or_insert(FullMode::Merge);
         }
-        answer_database(store, hello, number, &theirs, is_same_cluster)
+        let mut answer = answer_database(store, hello, number, &theirs, is_same_cluster)?;
+        if is_in_chain && answer.verdict == Verdict::Partial {
+            refuse_if_ahead(&theirs, &mut answer);
+        }
+        Ok(answer)
     };
     wanted.into_iter().map(answer).collect()
+}
+
+/// Refuses a replica that has more than its source, which is a replica too. Only a primary can fetch those records.
+fn refuse_if_ahead(theirs: &HelloDatabase, answer: &mut WelcomeDatabase) {
+    if Held::new(&theirs.origins, &theirs.vv, &answer.origins).is_ahead_of(&answer.vv) {
+        let text = "handover first: the source is a replica, and lacks records that this instance has; if that lasts, \
+                    follow its primary once, which fetches them";
+        answer.verdict = Verdict::Refused(Refusal::new(RefuseCode::HandoverFirst, text));
+    }
 }
 
 /// Decides about one database, of which the receiver holds `theirs`.

@@ -379,6 +379,7 @@ impl Receiver {
                 asked_ms: PREPARING,
                 clock_ms,
             } => endpoint.replicas.note_report(&self.instance_id, clock_ms),
+            Message::Chain(below) => endpoint.chain.hear_replica(&self.instance_id, below),
             Message::Ping { .. } | Message::Pong { .. } => {}
             Message::Bye { .. } => outcome.has_ended = true,
             _ => return Err(ProtocolViolation("a message that a receiver does not send")),

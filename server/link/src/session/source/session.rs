@@ -10,6 +10,7 @@ use crate::earlier::Version;
 use crate::message::WelcomeDatabase;
 use crate::message::{FullMode, Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
 use crate::reservations::Owner;
+use crate::session::chain::{InstanceIds, Linked};
 use crate::session::endpoint::{Endpoint, count};
 use crate::session::handshake::Held;
 use crate::session::milestone::{Extent, Milestone};
@@ -17,8 +18,8 @@ use crate::session::state::state_of;
 use crate::session::window::Window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tandem_proto::StoredDatabase;
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::database::Sending;
 use tandem_store::log::RecentBudget;
 use tandem_store::{Database, Lsn, Store};
@@ -55,8 +56,10 @@ pub struct SourceSession {
     last: StoredDatabase,
     /// Version of the reservations that were announced last; 0 for none.
     reservations: u64,
-    /// The primary that was announced last.
-    primary: Option<InstanceId>,
+    /// Keeps a replica in the [chain](Endpoint::chain).
+    replica: Option<Arc<Linked>>,
+    /// The instances above this one that were named to it last.
+    named: Option<InstanceIds>,
     /// Present if the receiver is a replica of a leader.
     pulse: Option<Pulse>,
     /// Limits the unsent records that are kept in memory for such a replica.
@@ -64,6 +67,8 @@ pub struct SourceSession {
     /// Databases in which a replica was ahead before this instance became its primary. Only a handshake with a primary
     /// starts their handover.
     behind: Vec<Arc<Database>>,
+    /// Whether it keeps those records. If this instance follows another one instead, a new handshake refuses it.
+    stays_ahead: bool,
 }
 
 impl std::fmt::Debug for SourceSession {
@@ -127,10 +132,13 @@ impl SourceSession {
             sends_all: true,
             last: StoredDatabase(0),
             reservations: 0,
-            primary: None,
+            replica: (hello.kind == LinkKind::Replica)
+                .then(|| endpoint.chain.link_replica(&hello.instance_id)),
+            named: None,
             pulse: term.map(Pulse::new),
             budget: RecentBudget::new(RECENT_BATCHES_MAX * settings.sizes.bytes),
             behind: Vec::new(),
+            stays_ahead: false,
         };
         if hello.kind == LinkKind::Replica {
             endpoint.replicas.add_link(hello);
@@ -169,6 +177,7 @@ impl SourceSession {
                 };
                 if is_early && hello.databases.iter().any(is_ahead) {
                     session.behind.push(Arc::clone(database));
+                    session.stays_ahead |= answer.verdict == Verdict::Partial;
                 }
             }
         }
@@ -402,7 +411,8 @@ impl SourceSession {
     /// Appends the messages that are due once a second: the positions of the logs, the reservations
     /// for a replica, and a ping.
     pub fn tick(&mut self, now: Now, out: &mut Vec<u8>) -> Result<(), FeedError> {
-        if self.behind.iter().any(|it| it.own().is_some()) {
+        let is_promoted = self.behind.iter().any(|it| it.own().is_some());
+        if is_promoted || (self.stays_ahead && self.endpoint.chain.follows()) {
             return Err(FeedError::TermOver);
         }
         if !self.prefixes.is_empty() && self.prefixes.iter().all(PrefixFeed::is_delivered) {
@@ -415,7 +425,7 @@ impl SourceSession {
         if matches!(self.receiver.owner, Some(Owner::Replica(_))) {
             let reservations = &self.endpoint.reservations;
             reservations.announce(&mut self.reservations, now, out);
-            self.announce_primary(out);
+            self.tend_chain(out);
         }
         Message::Ping {
             clock_ms: now.wall_ms,
@@ -424,11 +434,22 @@ impl SourceSession {
         Ok(())
     }
 
-    fn announce_primary(&mut self, out: &mut Vec<u8>) {
-        let primary = self.endpoint.chain.head();
-        if primary != self.primary && self.hello.version >= Version::MERGE_STEPS {
-            self.primary.clone_from(&primary);
-            Message::Primary(primary).encode(out);
+    /// Notes whether a replica is ahead, and names the instances above this one to it.
+    fn tend_chain(&mut self, out: &mut Vec<u8>) {
+        let Some(replica) = &self.replica else {
+            return;
+        };
+        let is_within = |number: &StoredDatabase| {
+            let database = self
+                .receiver
+                .progress(*number, |it| Arc::clone(&it.database));
+            database.is_some_and(|it| self.receiver.is_within(&it))
+        };
+        replica.set_ahead(!self.refused.is_empty() || !self.feeds.keys().all(is_within));
+        let above = self.endpoint.chain.above();
+        if self.named.as_ref() != Some(&above) && self.hello.version >= Version::MERGE_STEPS {
+            self.named = Some(above.clone());
+            Message::Chain(above).encode(out);
         }
     }
 }
