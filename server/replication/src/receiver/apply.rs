@@ -269,6 +269,13 @@ impl Applier {
         if !progress.switched.is_empty() && !session.is_resyncing() {
             *self.upstream.requested_resync.lock() = None;
         }
+        // A primary that was demoted during its switch has more than it told its successor, who has to fetch that.
+        if !progress.switched.is_empty()
+            && self.upstream.wanted.kind != LinkKind::Replica
+            && self.shared.endpoint.chain.follows()
+        {
+            self.shared.restart_links();
+        }
         if let Some(mode) = progress.needed_resync {
             self.upstream.requested_resync.lock().get_or_insert(mode);
         }

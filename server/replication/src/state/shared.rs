@@ -261,7 +261,7 @@ impl Shared {
         self.instance.current_origin()
     }
 
-    /// Repeats the handshakes that have described local data, after some of it was discarded.
+    /// Repeats the handshakes that have described local data, after it has changed in another way than by records.
     pub fn restart_links(&self) {
         self.endpoint.begin_run();
         self.instance.bump();
