@@ -86,8 +86,8 @@ fn a_sweep_that_ignores_unclosed_origins_brings_keys_back_and_loses_extensions()
     let _without = without(Rule::Unclosed);
     // Only a write that does not repeat the deadline, as in release 0.1.0, can bring a key back.
     let _without_repeats = without(Rule::RepeatedDeadline);
-    assert_found(Sabotage::None, "expired key returns", &expect!["205"]);
-    assert_found(Sabotage::None, "extended TTL lost", &expect!["401"]);
+    assert_found(Sabotage::None, "expired key returns", &expect!["64"]);
+    assert_found(Sabotage::None, "extended TTL lost", &expect!["292"]);
 }
 
 #[test]
