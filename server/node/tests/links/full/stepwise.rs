@@ -104,7 +104,7 @@ impl Pair {
             run: 1,
             epoch: Epoch(1),
             port: 1,
-            databases: answer_databases(store, &endpoint, &hello, true).expect("answers"),
+            databases: answer_databases(store, endpoint, &hello, true).expect("answers"),
             lead: Lead::Unknown,
         };
         let settings = SourceSettings {
