@@ -348,7 +348,7 @@ fn sweep_at(world: &mut World, at: usize) -> u64 {
     let database = world.database(at);
     let before = world.report.swept;
     for _ in 0..2 {
-        world.sweep(at, &database).unwrap();
+        world.sweep(at, &database).expect("a sweep");
     }
     world.report.swept - before
 }
