@@ -77,7 +77,7 @@ pub use message::{Ack, FullMode, Hello, HelloDatabase, Message, Refusal, RefuseC
 pub use reservations::{DurableFrontier, Frontier, Owner, Reservation, Reservations};
 pub use rules::Rule;
 pub use session::backoff::Backoff;
-pub use session::chain::{Chain, InstanceIds};
+pub use session::chain::Chain;
 pub use session::endpoint::Endpoint;
 pub use session::handshake::{Decision, Local, Verdict};
 pub use session::host::{Host, PreviousKinds};

@@ -35,9 +35,9 @@ use crate::earlier::Version;
 use crate::freshness::Report;
 use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
-use crate::session::chain::InstanceIds;
+use std::collections::BTreeSet;
 use tandem_merge::{Origin, OriginIndex, SparseVector};
-use tandem_proto::StoredDatabase;
+use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::Lsn;
 
 /// Marks an unsolicited `Pong`, by which a receiver reports that a long frame is still arriving.
@@ -74,6 +74,12 @@ pub const FORMAT: u32 = Version::CURRENT.format();
 
 /// Largest number of databases of a server, including the system database, which has the highest number.
 pub const DATABASES_MAX: usize = tandem_store::SYSTEM.index() + 1;
+
+/// Largest number of instances in a [`Message::Chain`].
+pub(crate) const IDS_MAX: usize = 64;
+
+/// The instances that a [`Message::Chain`] names.
+pub type InstanceIds = BTreeSet<InstanceId>;
 
 /// Highest sequences of some origins, by the sender's indexes.
 pub type Rows = Vec<(OriginIndex, u64)>;

@@ -6,11 +6,10 @@ use super::hello_codec::{
     take_welcome,
 };
 use super::text::{take_id, take_reason};
-use super::{Ack, Message, MessageError, Rows};
+use super::{Ack, IDS_MAX, InstanceIds, Message, MessageError, Rows};
 use crate::freshness::Report;
 use crate::proof::{Challenge, PROOFS_MAX, Proof};
 use crate::reservations::{Frontier, Reservations};
-use crate::session::chain::{IDS_MAX, InstanceIds};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, SparseVector};
 use tandem_proto::StoredDatabase;

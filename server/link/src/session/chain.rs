@@ -8,16 +8,11 @@
 //! A promoted replica may settle only when it has the last records of all that were above it (merge-model.md, rule
 //! 10). They may return below one of its own replicas, which then vouches for them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use crate::message::{IDS_MAX, InstanceIds};
+use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use tandem_lock::{Mutex, order};
 use tandem_proto::InstanceId;
-
-/// Largest number of instances that a message names.
-pub(crate) const IDS_MAX: usize = 64;
-
-/// The instances that a message names.
-pub type InstanceIds = BTreeSet<InstanceId>;
 
 /// The other end of a link. Its session owns the value, so what it has said ends with the link.
 #[derive(Debug)]

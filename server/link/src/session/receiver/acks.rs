@@ -1,9 +1,8 @@
 //! Acknowledgements of applied and of durable records.
 
 use crate::clock::Now;
-use crate::message::{Ack, Message, Rows};
+use crate::message::{Ack, InstanceIds, Message, Rows};
 use crate::reservations::Frontier;
-use crate::session::chain::InstanceIds;
 use crate::session::endpoint::Endpoint;
 use crate::session::origins::announce_origins;
 use crate::session::replicas::encode_report;
