@@ -35,6 +35,7 @@ pub mod patience;
 mod quorum;
 mod role;
 pub mod routing;
+mod siblings;
 pub mod socket;
 mod state;
 pub mod succession;

@@ -10,7 +10,7 @@ use crate::catalog::StoredCatalog;
 use crate::clock::InstanceClock;
 use crate::elections::Elections;
 use crate::freshness::Freshness;
-use crate::identity::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
+use crate::identity::{Meta, MetaFile, Peer, StoredRole, Target};
 use crate::import_state::Import;
 use crate::log_progress::LogNotifier;
 use crate::neighbours::SharedNeighbours;
@@ -27,7 +27,6 @@ use std::time::Instant;
 use tandem_config::deployment::name as deployment_name;
 use tandem_config::{Config, Secret};
 use tandem_link::duplication::Catalog;
-use tandem_link::message::InstanceIds;
 use tandem_link::quorum::{Quorum, StandingFile};
 use tandem_link::role::RoleMachine;
 use tandem_link::routing::Routing;
@@ -35,7 +34,7 @@ use tandem_link::shards::Shards;
 use tandem_lock::{Mutex, RwLock, RwLockUpgradableReadGuard, order};
 use tandem_merge::Concurrency;
 use tandem_merge::stamp::ms_of;
-use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
+use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_store::reserve::Reserve;
 use tandem_store::{Database, Store, StoreError};
 
@@ -389,67 +388,6 @@ impl Instance {
         self.mirror_meta();
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.changed.notify_waiters();
-    }
-
-    /// Sets the other instances of the local group. Instances that are not listed no longer exist.
-    pub fn set_siblings(&self, ids: &[InstanceId]) -> io::Result<()> {
-        self.update(|meta| {
-            let own = meta.instance_id.clone();
-            let known = std::mem::take(&mut meta.siblings);
-            let others = ids.iter().filter(|id| **id != own);
-            meta.siblings = others
-                .map(|id| Sibling {
-                    instance_id: id.clone(),
-                    target: known
-                        .iter()
-                        .find(|sibling| sibling.instance_id == *id)
-                        .and_then(|sibling| sibling.target.clone()),
-                })
-                .collect();
-        })
-    }
-
-    /// Sets whether a removed instance may still return with writes of an earlier primary.
-    pub fn expect_late_writes(&self, is_on: bool) -> io::Result<()> {
-        self.update(|meta| meta.expects_late_writes = is_on)?;
-        tracing::info!(is_on, "set whether late writes are expected");
-        Ok(())
-    }
-
-    /// Adds or updates the address of another instance of the local group.
-    pub fn record_sibling(&self, instance_id: &InstanceId, target: Target) -> io::Result<()> {
-        let sibling = Sibling {
-            instance_id: instance_id.clone(),
-            target: Some(target),
-        };
-        let known = self.meta.read().siblings.contains(&sibling);
-        if known {
-            return Ok(());
-        }
-        self.update(|meta| {
-            meta.siblings
-                .retain(|known| known.instance_id != sibling.instance_id);
-            meta.siblings.push(sibling);
-        })
-    }
-
-    /// Adds other instances of the local group, whose addresses are unknown.
-    pub fn expect_siblings(&self, mut ids: InstanceIds) -> io::Result<()> {
-        let is_known = |meta: &Meta, id: &InstanceId| {
-            *id == meta.instance_id || meta.siblings.iter().any(|it| it.instance_id == *id)
-        };
-        ids.retain(|id| !is_known(&self.meta.read(), id));
-        if ids.is_empty() {
-            return Ok(());
-        }
-        self.update(|meta| {
-            ids.retain(|id| !is_known(meta, id));
-            meta.siblings
-                .extend(ids.into_iter().map(|instance_id| Sibling {
-                    instance_id,
-                    target: None,
-                }));
-        })
     }
 
     /// Sets or removes the other master of a pair that is managed manually.
