@@ -74,7 +74,7 @@ impl Chain {
         source
     }
 
-    /// Notes a link of a replica, which counts as ahead for now. It lasts until the result is dropped.
+    /// Notes a link of a replica, which counts as ahead until the first tick. It lasts until the result is dropped.
     pub(crate) fn link_replica(&self, id: &InstanceId) -> Arc<Linked> {
         let replica = Linked::new(id, true);
         let replicas = &mut self.0.lock().replicas;

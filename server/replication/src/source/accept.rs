@@ -27,7 +27,7 @@ use tandem_instance::identity::Target;
 use tandem_instance::socket;
 use tandem_instance::socket::Socket;
 use tandem_link::freshness::Scope;
-use tandem_link::handshake::{Held, decide};
+use tandem_link::handshake::decide;
 use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
@@ -210,8 +210,7 @@ fn fetch_if_ahead(shared: &Arc<Shared>, hello: &Hello, welcome: &Welcome, host: 
             _ => false,
         };
         let given_up = held.requested_resync == Some(FullMode::Overwrite);
-        let held = Held::new(&held.origins, &held.vv, &answer.origins);
-        (!foreign && !given_up && held.is_ahead_of(&answer.vv)).then_some(())
+        (!foreign && !given_up && held.is_ahead_of(answer)).then_some(())
     };
     let same_group = hello.server_id == welcome.server_id;
     let wanted = hello

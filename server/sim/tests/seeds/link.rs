@@ -10,7 +10,7 @@ use crate::settings::Settings;
 use crate::tampering;
 use std::collections::VecDeque;
 use std::sync::Arc;
-use tandem_link::handshake::{Held, check_welcome};
+use tandem_link::handshake::check_welcome;
 use tandem_link::message::{FRAME_BYTES_MAX, FRAME_HEAD, Lane, check_frame, frame_length};
 use tandem_link::receiver::{
     ReceiveError, Switched, control, has_objects_to_compare, held_databases, reason_to_redial,
@@ -338,9 +338,7 @@ impl Link {
             let mut answers = welcome.databases.iter();
             let own = answers.find(|own| own.number == theirs.number);
             theirs.requested_resync != Some(FullMode::Overwrite)
-                && own.is_some_and(|own| {
-                    Held::new(&theirs.origins, &theirs.vv, &own.origins).is_ahead_of(&own.vv)
-                })
+                && own.is_some_and(|own| theirs.is_ahead_of(own))
         });
         if is_ahead && (source.own().is_some() || source.quorum().leading().is_some()) {
             source.ahead.insert(self.receiver);

@@ -1,6 +1,6 @@
 //! The decision for each database: partial resync, full resync or refusal.
 
-use crate::message::{FullMode, Refusal, RefuseCode, Verdict};
+use crate::message::{FullMode, HelloDatabase, Refusal, RefuseCode, Verdict, WelcomeDatabase};
 use tandem_merge::{History, Origins, Row, VersionVector};
 use tandem_proto::status::LinkKind;
 
@@ -34,6 +34,13 @@ impl Held {
     /// Whether the receiver holds records that the source lacks.
     pub fn is_ahead_of(&self, source: &VersionVector) -> bool {
         self.unknown || !self.vv.within(source)
+    }
+}
+
+impl HelloDatabase {
+    /// Whether the receiver holds records that the source lacked when it answered.
+    pub fn is_ahead_of(&self, answer: &WelcomeDatabase) -> bool {
+        Held::new(&self.origins, &self.vv, &answer.origins).is_ahead_of(&answer.vv)
     }
 }
 

@@ -84,8 +84,8 @@ pub fn answer_databases(
             theirs.requested_resync.get_or_insert(FullMode::Merge);
         }
         let mut answer = answer_database(store, hello, number, &theirs, is_same_cluster)?;
-        if is_in_chain && answer.verdict == Verdict::Partial {
-            refuse_if_ahead(&theirs, &mut answer);
+        if is_in_chain && answer.verdict == Verdict::Partial && theirs.is_ahead_of(&answer) {
+            answer.verdict = ahead_of_replica();
         }
         Ok(answer)
     };
@@ -93,12 +93,10 @@ pub fn answer_databases(
 }
 
 /// Refuses a replica that has more than its source, which is a replica too. Only a primary can fetch those records.
-fn refuse_if_ahead(theirs: &HelloDatabase, answer: &mut WelcomeDatabase) {
-    if Held::new(&theirs.origins, &theirs.vv, &answer.origins).is_ahead_of(&answer.vv) {
-        let text = "handover first: the source is a replica, and lacks records that this instance has; if that lasts, \
-                    follow its primary once, which fetches them";
-        answer.verdict = Verdict::Refused(Refusal::new(RefuseCode::HandoverFirst, text));
-    }
+fn ahead_of_replica() -> Verdict {
+    let text = "handover first: the source is a replica, and lacks records that this instance has; if that lasts, \
+                follow its primary once, which fetches them";
+    Verdict::Refused(Refusal::new(RefuseCode::HandoverFirst, text))
 }
 
 /// Decides about one database, of which the receiver holds `theirs`.

@@ -12,7 +12,6 @@ use crate::message::{InstanceIds, WelcomeDatabase};
 use crate::reservations::Owner;
 use crate::session::chain::Linked;
 use crate::session::endpoint::{Endpoint, count};
-use crate::session::handshake::Held;
 use crate::session::milestone::{Extent, Milestone};
 use crate::session::state::state_of;
 use crate::session::window::Window;
@@ -171,10 +170,8 @@ impl SourceSession {
                 let announced = answer.origins.len();
                 session.begin_database(database, &answer.verdict, announced, now)?;
 
-                let is_ahead = |it: &HelloDatabase| {
-                    it.number == answer.number
-                        && Held::new(&it.origins, &it.vv, &answer.origins).is_ahead_of(&answer.vv)
-                };
+                let is_ahead =
+                    |it: &HelloDatabase| it.number == answer.number && it.is_ahead_of(answer);
                 if is_early && hello.databases.iter().any(is_ahead) {
                     session.behind.push(Arc::clone(database));
                     session.stays_ahead |= answer.verdict == Verdict::Partial;
