@@ -548,4 +548,15 @@ impl Config {
             password: None,
         })
     }
+
+    /// Takes the address of the other master from `peers`, if one is configured and they list its group.
+    pub fn move_double_master(&mut self, peers: &[Peer]) {
+        let Some(configured) = self.double_master() else {
+            return;
+        };
+        if let Some(peer) = peers.iter().find(|it| it.server_id == configured.server_id) {
+            self.double_master_ip.clone_from(&peer.target.host);
+            self.double_master_port = peer.target.port;
+        }
+    }
 }

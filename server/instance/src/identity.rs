@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_config::Config;
 use tandem_link::election::MemoryFile;
 use tandem_link::neighbours::Neighbour;
 use tandem_link::role::Appointment;
@@ -117,6 +118,9 @@ pub struct Meta {
     /// written since. `None` in files of earlier versions.
     #[serde(default)]
     pub configured_primaries: Option<Vec<Target>>,
+    /// Likewise, the addresses of the other master that the configuration has named.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub configured_masters: Vec<Target>,
     /// Peers of a writer.
     #[serde(default, alias = "peer", deserialize_with = "one_or_several")]
     pub peers: Vec<Peer>,
@@ -231,6 +235,21 @@ impl Meta {
             (StoredRole::Waiting, _) => true,
             (_, Some(known)) => !known.contains(configured),
             (role, None) => role != StoredRole::Writer,
+        }
+    }
+
+    /// Notes that the addresses in a configuration are already applied, before it is written to the file.
+    pub fn note_applied(&mut self, config: &Config) {
+        let add = |known: &mut Vec<Target>, target: &Target| {
+            if !known.contains(target) {
+                known.push(target.clone());
+            }
+        };
+        if let Some(primary) = &config.replicaof {
+            add(self.configured_primaries.get_or_insert_default(), primary);
+        }
+        if let Some(peer) = config.double_master() {
+            add(&mut self.configured_masters, &peer.target);
         }
     }
 

@@ -459,6 +459,7 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         role: StoredRole::Waiting,
         follow: None,
         configured_primaries: None,
+        configured_masters: Vec::new(),
         peers: Vec::new(),
         members: Vec::new(),
         siblings: Vec::new(),

@@ -241,6 +241,13 @@ pub struct Welcome {
     pub lead: Lead,
 }
 
+impl Welcome {
+    /// Whether the source may be the primary of its group. Links before quorum mode do not tell.
+    pub fn may_be_primary(&self, version: Version) -> bool {
+        version < Version::QUORUM || matches!(self.lead, Lead::Async { .. } | Lead::Quorum(_))
+    }
+}
+
 impl WelcomeDatabase {
     /// Whether it equals the state in the hello. A source answers so if it has the same records, but also for a
     /// partition that it does not have.

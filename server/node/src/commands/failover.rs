@@ -14,11 +14,12 @@ use crate::state::server::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::Instance;
 use tandem_instance::caller::call;
 use tandem_instance::identity::{Meta, Peer, Target};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, ReceiverStatus};
-use tandem_proto::{Epoch, InstanceId, Refusal};
+use tandem_proto::{Code, Epoch, InstanceId, Refusal};
 use tandem_replication::peers::Port;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
@@ -51,6 +52,7 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
             "FAILOVER is not valid when server is a replica.",
         ));
     }
+    check_current(&server.instance, request)?;
     let named = server
         .failover
         .begin(|| choose_named(server, request.target.as_ref()))?;
@@ -70,6 +72,18 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
         drop(paused);
     });
     Ok(())
+}
+
+/// Refuses while this instance waits for other sites. Only an operator tells replicas about those sites, so without one
+/// the successor would serve outdated data at once.
+fn check_current(instance: &Instance, request: &FailoverRequest) -> Result<(), Refusal> {
+    match instance.freshness.wait() {
+        Some(wait) if !instance.is_managed() && !request.force => {
+            let text = format!("FAILOVER needs FORCE while this instance is not current: {wait}");
+            Err(Refusal::new(Code::Loading, text))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// The chosen replica.

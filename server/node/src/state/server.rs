@@ -347,14 +347,7 @@ impl Server {
         };
         let present = RealDisk.read(path)?.unwrap_or_default();
         let text = config.rewrite(&present)?;
-        if let Some(primary) = &config.replicaof {
-            self.instance.update(|meta| {
-                let known = meta.configured_primaries.get_or_insert_default();
-                if !known.contains(primary) {
-                    known.push(primary.clone());
-                }
-            })?;
-        }
+        self.instance.update(|meta| meta.note_applied(&config))?;
         RealDisk.replace_keeping_permissions(path, &text)
     }
 

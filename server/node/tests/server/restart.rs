@@ -1,5 +1,6 @@
 //! The role that an instance assumes after a kill and restart.
 
+mod pair;
 mod promotion;
 
 use super::support::{Client, Site, bulk, pair, primary_with_replica, until};

@@ -2,8 +2,10 @@
 //! server id, a data set that uses the same server ids for other groups, and a cloned volume.
 
 use crate::state::shared::Shared;
+use crate::state::upstream::Upstream;
+use tandem_instance::identity::Target;
 use tandem_link::source::check_server_ids;
-use tandem_link::{Hello, Refusal, RefuseCode, Welcome};
+use tandem_link::{Hello, Refusal, RefuseCode};
 use tandem_proto::status::LinkKind;
 use tandem_proto::{Epoch, ServerId};
 
@@ -26,11 +28,9 @@ pub(crate) fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
         return Err(Refusal::new(RefuseCode::SecondProcess, reason));
     }
     drop(runs);
-    let linked = dials
-        .iter()
-        .find(|dial| dial.is_linked_to_other(hello.server_id, &hello.instance_id, claim));
-    if let Some(dial) = linked {
-        let reason = text(hello.server_id, &dial.wanted.target.to_string());
+    let mut linked = dials.iter().filter(|dial| dial.status().state.is_up());
+    if let Some(dial) = linked.find(|it| it.rules_out(hello.server_id, &hello.instance_id, claim)) {
+        let reason = text(hello.server_id, &dial.wanted.target);
         return Err(Refusal::new(RefuseCode::ServerId, reason));
     }
     drop(dials);
@@ -38,23 +38,21 @@ pub(crate) fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
     check_server_ids(&instance.store, instance.meta().server_id, hello)
 }
 
-/// Closes links of other masters that have the server id of the dialled peer, unless their epoch is
-/// higher.
-pub(crate) fn end_others(shared: &Shared, welcome: &Welcome, address: &str) {
-    for downstream in shared.receivers.lock().iter() {
+/// Closes the links of other masters that the dialled peer rules out.
+pub(crate) fn end_others(shared: &Shared, dial: &Upstream) {
+    let receivers = shared.receivers.lock().clone();
+    for downstream in receivers {
         let receiver = &downstream.receiver;
         let claim = receiver.own.map_or(Epoch::NONE, |origin| origin.epoch);
         if receiver.kind == LinkKind::Peer
-            && receiver.server_id == welcome.server_id
-            && receiver.instance_id != welcome.instance_id
-            && claim <= welcome.epoch
+            && dial.rules_out(receiver.server_id, &receiver.instance_id, claim)
         {
-            downstream.close(&text(welcome.server_id, address));
+            downstream.close(&text(receiver.server_id, &dial.wanted.target));
         }
     }
 }
 
-fn text(server_id: ServerId, address: &str) -> String {
+fn text(server_id: ServerId, address: &Target) -> String {
     format!(
         "server id {server_id} is that of {address}, too, which is the other master here; give one of \
          the two groups another number with `CONFIG SET server-id N`"

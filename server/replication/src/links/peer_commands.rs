@@ -30,7 +30,8 @@ impl Links {
                 return Err(CommandError::Twice(peer.server_id));
             }
         }
-        self.shared.instance.update(|meta| {
+        let instance = &self.shared.instance;
+        instance.update(|meta| {
             for peer in &mut peers {
                 let mut known = meta.peers.iter();
                 let known = known.find(|known| known.server_id == peer.server_id);
@@ -45,6 +46,8 @@ impl Links {
                 }
             }
         })?;
+        let stored = instance.meta().peers;
+        instance.config.write().move_double_master(&stored);
         dialer::adjust(&self.shared);
         Ok(())
     }

@@ -159,7 +159,7 @@ pub async fn receive(
         run: hello.run,
     };
     let upstream = Upstream::with_scope(wanted.clone(), Scope::Database(number), None);
-    upstream.met(&welcome);
+    upstream.met(&hello, &welcome);
     upstream.record_message();
     let agreed = Agreed {
         adoption: Adoption::new(&wanted, &welcome, Decision::default()),

@@ -178,12 +178,12 @@ async fn session(
         exchange_hello(shared, &settings, upstream, source, requested, &mut socket).await?;
     contact.worked = true;
     upstream.record_message();
-    upstream.met(&agreed.welcome);
+    upstream.met(&agreed.hello, &agreed.welcome);
     if let Some(refill) = upstream.refill.lock().as_mut() {
         refill.answered(&agreed.welcome);
     }
     if upstream.wanted.kind == LinkKind::Peer {
-        rivals::end_others(shared, &agreed.welcome, &upstream.wanted.target.to_string());
+        rivals::end_others(shared, upstream);
     }
     let mut lendable = None;
     let socket = if upstream.wanted.kind == LinkKind::Replica {

@@ -9,7 +9,7 @@ use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::identity::Target;
 use tandem_link::freshness::{CURRENT_MS, Scope, Source, Standing};
 use tandem_link::receiver::{Delay, Reason};
-use tandem_link::{FullMode, Welcome};
+use tandem_link::{FullMode, Hello, Welcome};
 use tandem_lock::{Mutex, order};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::transfer::TransferStatus;
@@ -130,6 +130,8 @@ struct ReportedState {
     run: u64,
     /// Highest epoch of the source's group.
     epoch: Epoch,
+    /// Whether the source may be the primary of that epoch.
+    may_be_primary: bool,
     transfer: Option<TransferStatus>,
     /// Uptime in milliseconds at which `transfer` was set.
     estimated_ms: u64,
@@ -173,6 +175,7 @@ impl Upstream {
                 instance_id: InstanceId::default(),
                 run: 0,
                 epoch: Epoch::NONE,
+                may_be_primary: true,
                 transfer: None,
                 estimated_ms: 0,
             }),
@@ -243,12 +246,13 @@ impl Upstream {
     }
 
     /// Records the identity of the source.
-    pub(crate) fn met(&self, welcome: &Welcome) {
+    pub(crate) fn met(&self, hello: &Hello, welcome: &Welcome) {
         self.is_source_gone.store(false, Ordering::Relaxed);
         self.answers.lock().standing = None;
         let mut shown = self.shown.lock();
         shown.server_id = welcome.server_id;
         (shown.run, shown.epoch) = (welcome.run, welcome.epoch);
+        shown.may_be_primary = welcome.may_be_primary(hello.version);
         welcome.instance_id.clone_into(&mut shown.instance_id);
     }
 
@@ -274,19 +278,19 @@ impl Upstream {
         (shown.instance_id == *instance_id).then_some(shown.run)
     }
 
-    /// Whether this is an active link to a different instance with the same server id and at least the same epoch.
-    pub(crate) fn is_linked_to_other(
+    /// Whether another instance cannot be the primary of the source's group with this epoch. If the source is a replica,
+    /// another instance is the primary of its epoch.
+    pub(crate) fn rules_out(
         &self,
         server_id: ServerId,
         instance_id: &InstanceId,
-        epoch: Epoch,
+        claim: Epoch,
     ) -> bool {
         let shown = self.shown.lock();
         self.wanted.kind == LinkKind::Peer
-            && shown.state.is_up()
             && shown.server_id == server_id
             && shown.instance_id != *instance_id
-            && shown.epoch >= epoch
+            && (claim < shown.epoch || (claim == shown.epoch && shown.may_be_primary))
     }
 
     /// Records a message of the source.
@@ -402,6 +406,7 @@ mod tests {
             instance_id: InstanceId::default(),
             run: 1,
             epoch: Epoch::FIRST,
+            may_be_primary: true,
             transfer: Some(transfer),
             estimated_ms: 0,
         };
