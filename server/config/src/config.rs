@@ -550,11 +550,12 @@ impl Config {
     }
 
     /// Takes the address of the other master from `peers`, if one is configured and they list its group.
-    pub fn move_double_master(&mut self, peers: &[Peer]) {
+    pub fn move_double_master<'p>(&mut self, peers: impl IntoIterator<Item = &'p Peer>) {
         let Some(configured) = self.double_master() else {
             return;
         };
-        if let Some(peer) = peers.iter().find(|it| it.server_id == configured.server_id) {
+        let mut peers = peers.into_iter();
+        if let Some(peer) = peers.find(|it| it.server_id == configured.server_id) {
             self.double_master_ip.clone_from(&peer.target.host);
             self.double_master_port = peer.target.port;
         }

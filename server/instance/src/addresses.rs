@@ -20,7 +20,6 @@ pub(crate) fn settle(
     directory: &Path,
 ) -> io::Result<()> {
     let before = meta.clone();
-    keep_moved_master(meta, config);
     let is_copy = review(meta, config, Home::of(config, directory));
     // Duplications are in the system database, which is not read yet.
     meta.suspends_duplication |= is_copy && store.get(SYSTEM).is_some();
@@ -33,17 +32,6 @@ pub(crate) fn settle(
         Err(error) if is_out_of_space(&error) => Ok(()),
         stored => stored,
     }
-}
-
-/// Keeps the stored address of the other master, unless the configuration has a new one. Its group may have got another
-/// primary since the configured address was applied.
-fn keep_moved_master(meta: &mut Meta, config: &mut Config) {
-    let configured = config.double_master().map(|peer| peer.target);
-    let is_applied = |target: &Target| meta.configured_masters.contains(target);
-    if configured.as_ref().is_some_and(is_applied) {
-        config.move_double_master(&meta.peers);
-    }
-    meta.configured_masters = configured.into_iter().collect();
 }
 
 /// Returns whether the directory is a copy that belongs to no former address.

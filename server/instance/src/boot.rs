@@ -6,7 +6,7 @@
 
 use crate::base::tasks::boxed;
 use crate::caller::Caller;
-use crate::identity::{Meta, StoredRole, Target};
+use crate::identity::{Meta, Peer, StoredRole, Target};
 use crate::state::Instance;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -29,7 +29,8 @@ pub fn take_role(
     runtime: &tokio::runtime::Runtime,
 ) -> anyhow::Result<()> {
     let boot_role = instance.config.read().boot_role;
-    take_configuration(instance)?;
+    let moved = runtime.block_on(moved_master(instance));
+    take_configuration(instance, moved.as_ref())?;
     let meta = instance.meta();
     let is_new = meta.epoch == Epoch::NONE && meta.writer_epoch == Epoch::NONE;
     let must_wait = match boot_role {
@@ -127,8 +128,40 @@ async fn resume_when_repaired(instance: Weak<Instance>) {
     }
 }
 
-/// Stores the ids, the primary and the peer that the configuration names.
-fn take_configuration(instance: &Instance) -> std::io::Result<()> {
+/// Returns the stored peer, if a command has moved it away from the address that the configuration still names, and
+/// that address has not become the primary of the other group again.
+async fn moved_master(instance: &Arc<Instance>) -> Option<Peer> {
+    let configured = instance.config.read().double_master()?;
+    let meta = instance.meta();
+    let mut peers = meta.peers.iter();
+    let stored = peers.find(|it| it.server_id == configured.server_id)?;
+    if stored.target == configured.target || !meta.configured_masters.contains(&configured.target) {
+        return None;
+    }
+    let epoch_at = async |peer: &Peer| {
+        let mut caller = Caller::new(peer.target.clone(), None);
+        let status = caller.status(instance, TIMEOUT).await.ok()??;
+        let is_in_group =
+            status.cluster_id == meta.cluster_id && status.server_id == peer.server_id;
+        (is_in_group && status.writable).then_some(status.epoch)
+    };
+    let (at_configured, at_stored) = tokio::join!(epoch_at(&configured), epoch_at(stored));
+    if at_configured.is_some() && at_configured >= at_stored {
+        return None;
+    }
+    tracing::warn!(
+        configured = %configured.target,
+        stored = %stored.target,
+        "the configured address of the other master is unchanged and no longer its primary, so the stored one applies; \
+         to change it, use TANDEM PEERS"
+    );
+    Some(stored.clone())
+}
+
+/// Stores the ids, the primary and the peer that the configuration names. `moved` overrides the address of that peer.
+fn take_configuration(instance: &Instance, moved: Option<&Peer>) -> std::io::Result<()> {
+    let named = instance.config.read().double_master();
+    instance.config.write().move_double_master(moved);
     let config = instance.config.read().clone();
     if config.server_id != ServerId::NONE {
         instance.change_group(config.server_id, &[])?;
@@ -142,6 +175,7 @@ fn take_configuration(instance: &Instance) -> std::io::Result<()> {
             meta.members = vec![meta.server_id, peer.server_id];
             meta.peers = vec![peer];
         }
+        meta.configured_masters = named.iter().map(|peer| peer.target.clone()).collect();
         meta.configured_primaries = Some(config.replicaof.iter().cloned().collect());
     };
     let Some(primary) = &config.replicaof else {

@@ -79,7 +79,9 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
 fn check_current(instance: &Instance, request: &FailoverRequest) -> Result<(), Refusal> {
     match instance.freshness.wait() {
         Some(wait) if !instance.is_managed() && !request.force => {
-            let text = format!("FAILOVER needs FORCE while this instance is not current: {wait}");
+            let text = format!(
+                "only `FAILOVER TO HOST PORT FORCE TIMEOUT MS` works while this instance is not current: {wait}"
+            );
             Err(Refusal::new(Code::Loading, text))
         }
         _ => Ok(()),

@@ -33,9 +33,30 @@ pub(crate) fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
         let reason = text(hello.server_id, &dial.wanted.target);
         return Err(Refusal::new(RefuseCode::ServerId, reason));
     }
+    // A replica does not name its primary, so the first caller with its epoch counts as that.
+    let follows_replica = dials.iter().any(|it| it.leads_to_replica(hello.server_id));
     drop(dials);
+    if follows_replica && let Some(address) = other_caller(shared, hello, claim) {
+        let reason = text(hello.server_id, &address);
+        return Err(Refusal::new(RefuseCode::ServerId, reason));
+    }
     let instance = &shared.instance;
     check_server_ids(&instance.store, instance.meta().server_id, hello)
+}
+
+/// Returns the address of another instance that pulls as the primary of the caller's group, with at least its epoch.
+fn other_caller(shared: &Shared, hello: &Hello, claim: Epoch) -> Option<Target> {
+    let receivers = shared.receivers.lock();
+    let other = receivers.iter().map(|it| &it.receiver).find(|it| {
+        it.kind == LinkKind::Peer
+            && it.server_id == hello.server_id
+            && it.instance_id != hello.instance_id
+            && it.own.is_some_and(|origin| origin.epoch >= claim)
+    })?;
+    Some(Target {
+        host: other.host.clone(),
+        port: other.port,
+    })
 }
 
 /// Closes the links of other masters that the dialled peer rules out.

@@ -293,6 +293,15 @@ impl Upstream {
             && (claim < shown.epoch || (claim == shown.epoch && shown.may_be_primary))
     }
 
+    /// Whether this is an active link to an instance of another group that is not its primary.
+    pub(crate) fn leads_to_replica(&self, server_id: ServerId) -> bool {
+        let shown = self.shown.lock();
+        self.wanted.kind == LinkKind::Peer
+            && shown.state.is_up()
+            && shown.server_id == server_id
+            && !shown.may_be_primary
+    }
+
     /// Records a message of the source.
     pub(crate) fn record_message(&self) {
         self.last_received_ms.store(uptime_ms(), Ordering::Relaxed);

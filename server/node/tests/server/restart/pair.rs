@@ -1,6 +1,6 @@
 //! A pair keeps replicating when one group gets a new primary, and the other master restarts with its old configuration.
 
-use crate::support::{Site, converged, pair, until};
+use crate::support::{Site, converged, pair, until, wait_for_link};
 
 /// Lets a primary hand over to its replica.
 fn fail_over(old: &Site, new: &Site) {
@@ -59,6 +59,46 @@ fn a_master_that_has_missed_the_failover_replicates_in_both_directions() {
     other.wait_for_peer();
     drop(hold);
     exchange_writes(&new, &other);
+}
+
+#[test]
+fn a_master_that_has_missed_the_way_back_returns_to_the_configured_primary() {
+    let (old, mut other) = pair(&[]);
+    let new = old.start_replica(&[]);
+    fail_over(&old, &new);
+    until("the other master is told", || peer_port(&other) == new.port);
+    other.end();
+    fail_over(&new, &old);
+    drop(new);
+    other.begin();
+    exchange_writes(&old, &other);
+}
+
+#[test]
+fn a_link_to_a_replica_admits_one_primary_of_its_group() {
+    let (old, mut other) = pair(&[]);
+    let [new, rival] = [(); 2].map(|()| old.start_replica(&[]));
+    other.end();
+    for site in [&new, &rival] {
+        site.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    }
+    let follow = format!(
+        "TANDEM FOLLOW {} 127.0.0.1 {}",
+        new.status().epoch,
+        new.port
+    );
+    old.client().expect(&[(&follow, "OK")]);
+    wait_for_link(&old);
+    other.begin();
+    other.wait_for_peer();
+    let join = ["TANDEM", "PEERS", "127.0.0.1", &other.port_text(), "2"];
+    new.client().ok(&join);
+    exchange_writes(&new, &other);
+    rival.client().ok(&join);
+    until("the second primary is refused", || {
+        let links = rival.status().links;
+        links.iter().any(|it| it.reason.contains("server id 1"))
+    });
 }
 
 #[test]
