@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use tandem_proto::status::{LinkKind, LinkState};
 
+use crate::gate::Gate;
 use crate::quorum::{PATIENT, PAUSED, await_voters, group, list_voters, promote};
-use crate::support::{Site, converged, until, until_within};
+use crate::support::{Site, converged, until, until_within, wait_for_link};
 
 const EAST: &[&str] = &[
     "--server-id",
@@ -126,6 +127,33 @@ fn a_group_fails_over_while_a_merge_is_prepared() {
     converged(&second, &third);
     converged(&second, &west);
     assert_eq!(full_resyncs(&third), resyncs);
+}
+
+#[test]
+fn the_successor_fetches_a_merge_whose_switch_ends_after_the_demotion() {
+    let gate = Gate::default();
+    let (former, mut west) = (Site::start_on(EAST, gate.machine()), west());
+    let successor = former.start_replica(EAST);
+    former.client().ok(&["SET", "east", "1"]);
+    let preparation = successor.hold("merge");
+    connect(&former, &west);
+    wait_for_reason(&former, "waiting for the replicas");
+    gate.hold_syncs("MANIFEST");
+    drop(preparation);
+    until("the switch stores its manifest", || gate.is_reached());
+
+    // Otherwise, the successor would merge by itself.
+    west.end();
+    let failover = format!("FAILOVER TO 127.0.0.1 {} FORCE TIMEOUT 100", successor.port);
+    former.client().expect(&[(&failover, "OK")]);
+    wait_for_link(&former);
+    assert!(!has_merged(&former));
+
+    gate.open(None);
+    until("the successor has the merged state", || {
+        has_merged(&successor)
+    });
+    converged(&successor, &former);
 }
 
 #[test]
