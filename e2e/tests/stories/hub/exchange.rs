@@ -198,6 +198,7 @@ fn conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
             })
         })
     };
+    let begun = Instant::now();
     in_all(0, a)?;
     exchange("start")?;
     (0..2).for_each(|at| star.cut(at));
@@ -211,12 +212,13 @@ fn conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
         let writes = row[3].starts_with("XREADGROUP") || row[3].starts_with("XGROUP");
         for &at in &all[..if writes { 1 } else { 3 }] {
             let found = run(at, number, row[3])?;
-            // A TTL may have decreased by a few seconds.
+            // A TTL has decreased by the time since its write, and is rounded.
+            let decrease = 0..=begun.elapsed().as_secs() as i64 + 1;
             let is_expected = row[4].split(" or ").any(|answer| answer == found)
                 || row[3].contains("TTL ")
                     && row[4] != "-1"
                     && found != "-1"
-                    && (0..60).contains(&(row[4].parse::<i64>()? - found.parse::<i64>()?));
+                    && decrease.contains(&(row[4].parse::<i64>()? - found.parse::<i64>()?));
             ensure!(is_expected, "{row:?} gives `{found}` on {at}");
         }
     }
