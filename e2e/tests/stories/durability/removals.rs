@@ -60,9 +60,16 @@ fn wait_for_room(instance: Instance) -> Result<()> {
             instance
                 .ask::<()>(&["SET", &format!("new:{key}"), &value])
                 .map(Some)
-        })?;
+        })
+        .with_context(|| describe_progress(instance))?;
     }
     Ok(())
+}
+
+/// Tells a server that is stuck from a slow one.
+fn describe_progress(instance: Instance) -> String {
+    let (keys, persistence) = (instance.keys(), instance.info("persistence"));
+    format!("{keys:?} keys are left, and the server reports {persistence:?}")
 }
 
 /// Waits until expiry has made room, and has removed all earlier keys.
