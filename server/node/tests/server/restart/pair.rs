@@ -137,6 +137,8 @@ fn the_later_of_command_and_configuration_names_the_other_master() {
 #[test]
 fn a_master_that_is_not_current_hands_over_only_by_force() {
     let (mut old, mut other) = pair(&["--return-timeout", "600"]);
+    other.client().ok(&["SET", "key", "1"]);
+    converged(&old, &other);
     let new = old.start_replica(&[]);
     // A replica that serves would end the wait.
     let _hold = new.hold("dial");
