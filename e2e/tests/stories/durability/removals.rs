@@ -68,7 +68,8 @@ fn wait_for_room(instance: Instance) -> Result<()> {
 
 /// Tells a server that is stuck from a slow one.
 fn describe_progress(instance: Instance) -> String {
-    let (keys, persistence) = (instance.keys(), instance.info("persistence"));
+    let keys = instance.keys();
+    let persistence = instance.info("persistence");
     format!("{keys:?} keys are left, and the server reports {persistence:?}")
 }
 

@@ -132,7 +132,8 @@ fn a_group_fails_over_while_a_merge_is_prepared() {
 #[test]
 fn the_successor_fetches_a_merge_whose_switch_ends_after_the_demotion() {
     let gate = Gate::default();
-    let (former, mut west) = (Site::start_on(EAST, gate.machine()), west());
+    let former = Site::start_on(EAST, gate.machine());
+    let mut west = west();
     let successor = former.start_replica(EAST);
     former.client().ok(&["SET", "east", "1"]);
     let preparation = successor.hold("merge");
