@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow};
 use redis::Connection;
 
 use super::record::{Gap, Ledger};
@@ -93,10 +93,9 @@ impl Writers {
         self.shared.awaited.fetch_max(wanted, Ordering::Relaxed);
         let what = format!("{count} more acknowledged writes");
         wait_for(&what, Duration::from_mins(1), || {
-            let missing = wanted.saturating_sub(self.acknowledged());
-            ensure!(missing == 0, "{missing} of them are missing");
-            Ok(Some(()))
+            Ok((self.acknowledged() >= wanted).then_some(()))
         })
+        .with_context(|| format!("{} of {wanted} are acknowledged", self.acknowledged()))
     }
 
     /// Stops the writers and returns their ledger.
