@@ -39,7 +39,7 @@ lint_python() {
 }
 
 lint_javascript() {
-    install_from_npm eslint eslint@10.17.0 @eslint/js@10.0.1 globals@17.15.1
+    install_from_npm eslint eslint@10.17.0 @eslint/js@10.0.1 globals@17.16.0
     # The configuration imports packages, so it has to be beside them.
     cp .ci/eslint.config.mjs "$TOOLS/eslint/"
     "$TOOLS/eslint/node_modules/.bin/eslint" --config "$TOOLS/eslint/eslint.config.mjs" --max-warnings 0 "$@"

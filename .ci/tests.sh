@@ -119,7 +119,7 @@ install_kvrocks() {
 # Installs what the tests of `BEFORE_RELEASE` need in addition.
 install_release_tools() {
     install_from_conda seaweedfs=4.18 -- bin/weed
-    install_from_npm azurite azurite@3.35.0
+    install_from_npm azurite azurite@3.38.0
     link_programs "$TOOLS/azurite" node_modules/.bin/azurite-blob
     install_kvrocks
     install_from_debian iptables iptables-restore
