@@ -1,7 +1,7 @@
 # syntax=docker/dockerfile:1
 # One static program and its licence notices. `e2e/cluster/image` makes the same without Docker.
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 # For .ci/notices.
 RUN apt-get update && apt-get install --yes --no-install-recommends jq
 WORKDIR /source

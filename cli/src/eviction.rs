@@ -55,7 +55,7 @@ impl Cache {
             maxmemory: number("maxmemory"),
         };
         let has_policy = field("maxmemory_policy").is_some_and(|policy| policy != "noeviction");
-        Ok(Some(cache).filter(|_| has_policy && cache.bound() > 0))
+        Ok((has_policy && cache.bound() > 0).then_some(cache))
     }
 
     fn bound(self) -> u64 {

@@ -136,6 +136,7 @@ fn main() -> ExitCode {
     name_service::configure();
     enter_own_session();
     // Fails only if a provider is installed already.
+    #[expect(deprecated, reason = "see `tandem_client::tls::provider`")]
     drop(rustls::crypto::ring::default_provider().install_default());
     if tandem_plugin::is_plugin_name(std::env::args_os().next().as_deref()) {
         return run_plugin(tandem_plugin::parse_arguments());

@@ -38,7 +38,7 @@ pub(crate) async fn run(
     }: BackupOptions,
 ) -> Result<()> {
     if verify {
-        let source = Some(&options.endpoint).filter(|_| !offline);
+        let source = (!offline).then_some(&options.endpoint);
         return verify::run(&options.store.open()?, source, last).await;
     }
     if list {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use data_encoding::HEXLOWER;
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -223,7 +224,7 @@ impl Store {
             if checksum_of(packed) != checksum {
                 return None;
             }
-            lz4_flex::decompress_size_prepended(packed).ok()
+            lz4_flex::block::decompress_size_prepended(packed).ok()
         };
         let bytes = self.read_verified(&path, remedy, decode).await?;
         Ok(bytes.ok_or(Damaged {
@@ -490,11 +491,11 @@ fn is_locked(error: &anyhow::Error) -> bool {
 
 /// Compresses the content of an object. Returns the checksum of the result, and the result.
 pub(super) fn pack(bytes: &[u8]) -> (String, Vec<u8>) {
-    let packed = lz4_flex::compress_prepend_size(bytes);
+    let packed = lz4_flex::block::compress_prepend_size(bytes);
     (checksum_of(&packed), packed)
 }
 
 /// Returns the SHA-256 in hexadecimal.
 pub(super) fn checksum_of(bytes: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(bytes))
+    HEXLOWER.encode(&Sha256::digest(bytes))
 }

@@ -26,9 +26,7 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn new(database: Option<u32>) -> Self {
         Self {
-            prefix: database
-                .map(|it| format!("database {it}: "))
-                .unwrap_or_default(),
+            prefix: database.map_or_default(|it| format!("database {it}: ")),
             said: BTreeSet::new(),
             phase: "",
             key_count: 0,

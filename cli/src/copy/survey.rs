@@ -140,7 +140,7 @@ impl Survey {
         } else {
             "Clients can move now, unless a note below applies."
         };
-        let count = key_count.map(|it| format!(" {it}")).unwrap_or_default();
+        let count = key_count.map_or_default(|it| format!(" {it}"));
         view::put(&format!("verified: all{count} keys are equal. {advice}\n"));
         self.print();
     }

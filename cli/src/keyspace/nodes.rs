@@ -157,10 +157,7 @@ impl Nodes {
     }
 
     pub(super) fn id(&self) -> String {
-        self.ranges
-            .first()
-            .map(|(.., id)| id.clone())
-            .unwrap_or_default()
+        self.ranges.first().map_or_default(|(.., id)| id.clone())
     }
 
     pub(super) fn master_of(&self, slot: u16) -> Result<String> {

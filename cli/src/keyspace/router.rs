@@ -150,9 +150,7 @@ impl Router {
                 first_refusal.get_or_insert_with(Instant::now).elapsed() < REPLY_TIMEOUT,
                 "no master serves slot {}: {}",
                 unit.slot,
-                find_refusal(&replies[unit.commands.clone()])
-                    .map(|it| it.to_string())
-                    .unwrap_or_default()
+                find_refusal(&replies[unit.commands.clone()]).map_or_default(|it| it.to_string())
             );
             if units.iter().any(|unit| unit.importer.is_none()) {
                 sleep(RETRY_PAUSE).await;

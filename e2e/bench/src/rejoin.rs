@@ -36,7 +36,7 @@ pub fn run(settings: &Settings, options: &RejoinSettings, table: &mut Table) -> 
             settings.key_count(),
             options.value_bytes
         );
-        let theirs = baseline.map(|it| figures(&name, it)).unwrap_or_default();
+        let theirs = baseline.map_or_default(|it| figures(&name, it));
         compare(&theirs, figures(&name, cost), table);
     };
     let pair = Pair::start(settings, Shape::Single, options.value_bytes, Duration::ZERO)?;

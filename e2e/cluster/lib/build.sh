@@ -9,7 +9,7 @@ build_missing() {
     [ ${#missing[@]} -gt 0 ] || return 0
     command -v go >/dev/null ||
         fail "there is no \`go\` to build what is not installed: ${missing[*]}" \
-            "install Go 1.26 or newer, or set KUBECONFIG to a cluster that you have"
+            "install Go 1.27 or newer, or set KUBECONFIG to a cluster that you have"
     [[ " ${missing[*]} " != *" runc "* ]] || need_packages libseccomp-dev pkg-config gcc
     mkdir -p "$CACHE"
     (

@@ -38,6 +38,7 @@ impl Tunnels {
     pub fn new(authority: &Authority, cluster: &'static Cluster) -> Result<Self> {
         let mut roots = RootCertStore::empty();
         roots.add(authority.certificate.der().clone())?;
+        #[expect(deprecated, reason = "see `tandem_client::tls::provider`")]
         let provider = tokio_rustls::rustls::crypto::ring::default_provider();
         let config = ClientConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()?

@@ -31,7 +31,7 @@ impl Checker {
         go.args(["build", "-buildvcs=false", "-o"])
             .arg(directory.path().join(PROGRAM))
             .current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join(PROGRAM));
-        output_of(&mut go).context("this test needs Go 1.26 or newer, and a module proxy")?;
+        output_of(&mut go).context("this test needs Go 1.27 or newer, and a module proxy")?;
         Ok(Self(directory))
     }
 

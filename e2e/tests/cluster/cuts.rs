@@ -175,8 +175,7 @@ fn masters_with_purged_logs_merge_their_states_and_lose_nothing() {
         }
         stage.heal(&a.name, &b.name)?;
         wait_until("full resyncs both ways", HEAL_LIMIT, || {
-            let now = endpoints
-                .map(|endpoint| endpoint.resyncs().map(|(full, _)| full).unwrap_or_default());
+            let now = endpoints.map(|endpoint| endpoint.resyncs().map_or_default(|(full, _)| full));
             anyhow::ensure!(now[0] > before[0] && now[1] > before[1], "{now:?}");
             Ok(())
         })

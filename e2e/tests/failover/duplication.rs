@@ -84,7 +84,7 @@ impl Site {
     pub(crate) fn duplication(&self) -> Value {
         let status = status_json(&self.local);
         let mut all = status["duplications"].as_object().into_iter().flatten();
-        all.next().map(|(_, one)| one.clone()).unwrap_or_default()
+        all.next().map_or_default(|(_, one)| one.clone())
     }
 
     fn wait_until(&self, what: &str, holds: impl Fn(&Value) -> bool) -> Value {

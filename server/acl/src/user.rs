@@ -3,6 +3,7 @@
 use crate::denial::Denial;
 use crate::error::{Reason, RuleError};
 use crate::selector::{DefaultChannels, Selector, is_separator, words};
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 use tandem_proto::command::Named;
 
@@ -276,7 +277,7 @@ fn united<T: Clone + PartialEq>(own: &[T], theirs: &[T]) -> Vec<T> {
 }
 
 fn hash(password: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(password))
+    HEXLOWER.encode(&Sha256::digest(password))
 }
 
 fn parse_hash(text: &[u8]) -> Result<String, Reason> {

@@ -9,7 +9,7 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{
     WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name,
 };
-use rustls::crypto::ring::default_provider;
+use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -48,6 +48,15 @@ pub fn client_config(
     config(Some((chain, key)), authorities, false)
 }
 
+/// Returns the algorithms of TLS, for clients and servers.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but builds much faster than aws-lc"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
+}
+
 /// A certificate with its chain, and its key.
 type Own = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
 
@@ -56,7 +65,7 @@ fn config(
     authorities: Arc<RootCertStore>,
     checks_name: bool,
 ) -> Result<Arc<ClientConfig>, InvalidIdentity> {
-    let provider = Arc::new(default_provider());
+    let provider = provider();
     let verifier = WebPkiServerVerifier::builder_with_provider(authorities, Arc::clone(&provider))
         .build()
         .map_err(|error| InvalidIdentity(error.to_string()))?;
@@ -200,7 +209,7 @@ pub fn verify(
     let (own, rest) = chain
         .split_first()
         .ok_or(rustls::Error::NoCertificatesPresented)?;
-    let provider = Arc::new(default_provider());
+    let provider = provider();
     let now = UnixTime::now();
     match usage {
         Usage::Server => {

@@ -97,13 +97,13 @@ impl SingleKey<'_> {
         out: &mut EffectWriter,
     ) -> Option<i64> {
         let (object, now, origins) = (self.object_of(kind).ok()?, self.now, self.origins);
-        let mut given: SmallVec<[_; ELEMENTS_INLINE]> = elements.zip(0u32..).collect();
+        let mut given: SmallVec<_, ELEMENTS_INLINE> = elements.zip(0u32..).collect();
         given.sort_unstable_by_key(|((name, _), _)| *name);
         if given.windows(2).any(|two| two[0].0.0 == two[1].0.0) {
             return None;
         }
-        let mut written = SmallVec::<[_; ELEMENTS_INLINE]>::new();
-        let mut added = SmallVec::<[_; ELEMENTS_INLINE]>::new();
+        let mut written = SmallVec::<_, ELEMENTS_INLINE>::new();
+        let mut added = SmallVec::<_, ELEMENTS_INLINE>::new();
         for ((name, value), index) in given {
             let old = object.and_then(|object| object.element(kind, name, now, origins));
             if old.is_none() {
@@ -120,8 +120,7 @@ impl SingleKey<'_> {
         }
         if kind == Kind::Hash && !added.is_empty() {
             added.sort_unstable_by_key(|(index, _)| *index);
-            let names: SmallVec<[_; ELEMENTS_INLINE]> =
-                added.iter().map(|(_, name)| *name).collect();
+            let names: SmallVec<_, ELEMENTS_INLINE> = added.iter().map(|(_, name)| *name).collect();
             direct::place_fields(object, key, &names, now, origins, out);
         }
         Some(added.len() as i64)
@@ -173,7 +172,7 @@ impl SingleKey<'_> {
         out: &mut EffectWriter,
     ) -> Option<i64> {
         let (object, now, origins) = (self.only(kind)?, self.now, self.origins);
-        let mut names: SmallVec<[_; ELEMENTS_INLINE]> = SmallVec::from_slice(names);
+        let mut names: SmallVec<_, ELEMENTS_INLINE> = SmallVec::from(names);
         names.sort_unstable();
         names.dedup();
         names.retain(|name| object.element(kind, name, now, origins).is_some());

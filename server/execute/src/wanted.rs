@@ -3,7 +3,7 @@
 
 use crate::argument::integer;
 use crate::zset::range;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use tandem_merge::{Bounds, Draft, Kind, Wanted};
 use tandem_proto::CommandId as Id;
 use tandem_proto::number::parse_f64;
@@ -12,7 +12,7 @@ use tandem_proto::number::parse_f64;
 const FEW_MAX: usize = 256;
 
 /// The elements that a command uses.
-pub type WantedElements<'a> = SmallVec<[Wanted<'a>; 2]>;
+pub type WantedElements<'a> = SmallVec<Wanted<'a>, 2>;
 
 /// Returns the elements that a command uses in each of its keys.
 pub fn wanted_elements<'a>(id: Id, args: &[&'a [u8]]) -> WantedElements<'a> {
@@ -73,7 +73,7 @@ pub fn wanted_elements<'a>(id: Id, args: &[&'a [u8]]) -> WantedElements<'a> {
         | Id::Dump
         | Id::Copy
         | Id::Rename
-        | Id::RenameNx => smallvec![Wanted::All],
+        | Id::RenameNx => SmallVec::from([Wanted::All]),
         _ => SmallVec::new(),
     }
 }

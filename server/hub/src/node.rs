@@ -122,10 +122,7 @@ pub(crate) struct Node {
 
 /// Fails if the configuration names none of the stored nodes. Those would take a copy of this node for its original.
 fn check_not_copied(config: &HubConfig, storage: &Storage) -> anyhow::Result<()> {
-    let nodes = storage
-        .chosen()
-        .map(|it| it.registry.nodes)
-        .unwrap_or_default();
+    let nodes = storage.chosen().map_or_default(|it| it.registry.nodes);
     if nodes.len() <= 1 {
         return Ok(());
     }
@@ -242,7 +239,7 @@ impl Node {
 
     pub(crate) fn accepted(&self) -> Ballot {
         let accepted = self.storage.accepted();
-        accepted.map(|version| version.ballot).unwrap_or_default()
+        accepted.map_or_default(|version| version.ballot)
     }
 
     /// Returns the status of this node.

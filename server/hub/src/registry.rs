@@ -379,7 +379,7 @@ mod tests {
         ];
         for (change, wanted) in cases {
             let refusal = registry.apply(&change).err();
-            let answer = refusal.map(|it| it.to_string()).unwrap_or_default();
+            let answer = refusal.map_or_default(|it| it.to_string());
             assert_eq!(answer, wanted, "{change:?}");
         }
         let transferred = Member {

@@ -108,12 +108,7 @@ impl StoredCatalog {
         let mut closed = catalog.databases();
         let count = closed.len();
         closed.retain(|number| {
-            let held = || {
-                store
-                    .get(*number)
-                    .map(|one| Frontier::of(one))
-                    .unwrap_or_default()
-            };
+            let held = || store.get(*number).map_or_default(|one| Frontier::of(one));
             catalog.is_closed(*number, |frontier| held().lacks(frontier) == 0)
         });
         let is_standby = count > 0 && closed.len() == count;

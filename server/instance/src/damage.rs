@@ -78,7 +78,7 @@ pub fn inspect(
         }
         standing.reset()?;
     }
-    let known = meta.map(|meta| meta.databases).unwrap_or_default();
+    let known = meta.map_or_default(|meta| meta.databases);
     let mut lost = Vec::new();
     for number in known {
         let database = database_directory(directory, number);

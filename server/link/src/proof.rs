@@ -11,7 +11,7 @@
 //! The secret itself is never sent, and a recorded proof cannot be replayed: it covers the nonces and protocol versions
 //! of both sides, and which side made it.
 
-use hmac::{Hmac, Mac as _};
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
 /// Random bytes that a side generates for each connection.

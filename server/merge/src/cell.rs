@@ -11,7 +11,7 @@ use crate::hyperloglog;
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::stamp::{NEVER, Stamp};
 use counter::{Entry, Parts, Share};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::borrow::Cow;
 use tandem_proto::ServerId;
 use written::Written;
@@ -27,15 +27,15 @@ pub(crate) struct Sibling<'a> {
 /// The live writes and contributions of one element. Values are borrowed from their storage.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Cell<'a> {
-    pub(crate) dots: SmallVec<[Sibling<'a>; 1]>,
-    pub(crate) counts: SmallVec<[(OriginIndex, Entry); 1]>,
+    pub(crate) dots: SmallVec<Sibling<'a>, 1>,
+    pub(crate) counts: SmallVec<(OriginIndex, Entry), 1>,
 }
 
 impl<'a> Cell<'a> {
     /// Creates a cell with a single write.
     pub(crate) fn plain(dot: Dot, stamp: Stamp, value: &'a [u8]) -> Self {
         Self {
-            dots: smallvec![Sibling { dot, stamp, value }],
+            dots: SmallVec::from([Sibling { dot, stamp, value }]),
             counts: SmallVec::new(),
         }
     }

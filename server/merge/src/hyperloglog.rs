@@ -69,7 +69,7 @@ impl Run {
         })
     }
 
-    fn write(self, out: &mut SmallVec<[u8; 8]>) {
+    fn write(self, out: &mut SmallVec<u8, 8>) {
         let Some(length) = self.length.checked_sub(1) else {
             return;
         };

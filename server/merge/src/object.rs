@@ -437,7 +437,7 @@ impl Object {
             Stamp::MAX
         };
         let cell_watermarks = |kind: Kind, name: &[u8], cell: &Cell<'_>, out: &mut Vec<u8>| {
-            let watermarks: smallvec::SmallVec<[Watermark; 4]> = cell
+            let watermarks: smallvec::SmallVec<Watermark, 4> = cell
                 .counts
                 .iter()
                 .filter(|(whose, entry)| {

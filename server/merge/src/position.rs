@@ -53,7 +53,7 @@ struct Step {
     index: u64,
 }
 
-type Path = SmallVec<[Step; 2]>;
+type Path = SmallVec<Step, 2>;
 
 impl Step {
     #[inline]
@@ -284,13 +284,13 @@ impl Inserter<'_> {
     }
 
     /// Returns candidate positions after (`way` is 1) or before (-1) a neighbour, shortest first.
-    fn beside(&self, neighbour: &Path, way: i64) -> SmallVec<[Path; 3]> {
+    fn beside(&self, neighbour: &Path, way: i64) -> SmallVec<Path, 3> {
         let mut found = SmallVec::new();
         let Some((last, above)) = neighbour.split_last() else {
             return found;
         };
         let mut add = |above: &[Step], number: i64| {
-            let mut path = Path::from_slice(above);
+            let mut path = Path::from(above);
             path.push(self.step(number));
             found.push(path);
         };

@@ -83,7 +83,7 @@ use tandem_proto::resp::ArgsView;
 use tandem_store::StoreError;
 
 /// Arguments of a command, including its name.
-type Words<'a> = SmallVec<[&'a [u8]; 8]>;
+type Words<'a> = SmallVec<&'a [u8], 8>;
 
 /// Runs a command and writes its reply. `turn.lookup` contains the result of its lookup.
 pub fn run(

@@ -6,6 +6,7 @@
 //! ```
 
 use crate::flags::ScriptFlags;
+use data_encoding::HEXLOWER;
 use sha1::{Digest as _, Sha1};
 
 /// The SHA-1 digest of a script in lower-case hexadecimal, by which `EVALSHA` names it.
@@ -14,10 +15,7 @@ pub type Digest = [u8; 40];
 /// Computes the digest of a text.
 pub fn digest(text: &[u8]) -> Digest {
     let mut digits = [0; 40];
-    for (pair, byte) in digits.chunks_exact_mut(2).zip(Sha1::digest(text)) {
-        let digit = |value: u8| b"0123456789abcdef"[usize::from(value)];
-        pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
-    }
+    HEXLOWER.encode_mut(&Sha1::digest(text), &mut digits);
     digits
 }
 

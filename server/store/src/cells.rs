@@ -221,11 +221,11 @@ impl Cells {
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
     ) -> Result<Guards<'_>, StoreError> {
-        let hashed: SmallVec<[(u64, &[u8]); 8]> = keys.map(|key| (hash_key(key), key)).collect();
+        let hashed: SmallVec<(u64, &[u8]), 8> = keys.map(|key| (hash_key(key), key)).collect();
         if hashed.len() > 1 {
             // The cache misses of the keys then overlap.
             let first = hashed.iter().take(WARMED).map(|(hash, _)| (*hash, None));
-            self.prefetch(&first.collect::<SmallVec<[_; 8]>>());
+            self.prefetch(&first.collect::<SmallVec<_, 8>>());
         }
         let mut wanted = hashed
             .iter()

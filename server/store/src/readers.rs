@@ -103,7 +103,7 @@ impl Readers {
             Some(new.min(EXCESS_US_MAX)).filter(|new| *new != old)
         };
         let excess = &self.excess_us;
-        (excess.fetch_update(Ordering::Relaxed, Ordering::Relaxed, update)).ok();
+        (excess.try_update(Ordering::Relaxed, Ordering::Relaxed, update)).ok();
     }
 
     /// Notes how long a successful direct read took.

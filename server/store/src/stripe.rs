@@ -512,7 +512,7 @@ impl Stripe {
 
     /// Prefetches `count` objects of a slice, skipping the first `from`. Returns false at the end of the slice.
     pub(crate) fn warm(&self, slice: usize, from: usize, count: usize) -> bool {
-        let objects: SmallVec<[&Object; WARMED]> =
+        let objects: SmallVec<&Object, WARMED> =
             self.objects(slice).skip(from).take(count).collect();
         for object in &objects {
             let (address, bytes) = object.memory();

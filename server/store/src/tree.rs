@@ -452,7 +452,7 @@ impl Tree {
     }
 
     pub(crate) fn compaction_report(&self) -> CompactionReport {
-        let version = self.files().map(Files::version).unwrap_or_default();
+        let version = self.files().map_or_default(Files::version);
         self.compaction.report(&version)
     }
 

@@ -4,6 +4,7 @@ use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, Result, ensure};
+use data_encoding::HEXLOWER;
 use jiff::Timestamp;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -155,11 +156,12 @@ fn keys_that_differ_from_the_source_fail_the_verification() -> Result<()> {
     let part = |checksum: &Value| {
         path.with_file_name(format!("{}.lz4", checksum.as_str().unwrap_or_default()))
     };
-    let text = lz4_flex::decompress_size_prepended(&fs::read(part(&manifest["digests"]["0"]))?)?;
+    let text =
+        lz4_flex::block::decompress_size_prepended(&fs::read(part(&manifest["digests"]["0"]))?)?;
     let mut digest: Value = serde_json::from_slice(&text)?;
     digest["ranges"][0]["sum"] = "1".into();
-    let packed = lz4_flex::compress_prepend_size(&serde_json::to_vec(&digest)?);
-    manifest["digests"]["0"] = format!("{:x}", Sha256::digest(&packed)).into();
+    let packed = lz4_flex::block::compress_prepend_size(&serde_json::to_vec(&digest)?);
+    manifest["digests"]["0"] = HEXLOWER.encode(&Sha256::digest(&packed)).into();
     fs::write(part(&manifest["digests"]["0"]), packed)?;
     manifest
         .as_object_mut()

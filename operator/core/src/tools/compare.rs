@@ -316,6 +316,6 @@ impl Side<'_> {
             .databases
             .into_iter()
             .find(|one| one.database == self.database());
-        found.map(|one| one.version_vector).unwrap_or_default()
+        found.map_or_default(|one| one.version_vector)
     }
 }

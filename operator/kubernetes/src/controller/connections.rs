@@ -95,7 +95,7 @@ mod tests {
     /// Answers one request on each of the first connections, and all requests on later ones.
     async fn serve(listener: TcpListener, ignored: Arc<AtomicUsize>) {
         let together = Arc::new(Barrier::new(POOLED));
-        for index in 0_usize.. {
+        for index in 0_usize..=usize::MAX {
             let (socket, _) = listener.accept().await.unwrap();
             let (together, ignored) = (Arc::clone(&together), Arc::clone(&ignored));
             tokio::spawn(async move {
@@ -118,6 +118,7 @@ mod tests {
 
     #[tokio::test]
     async fn one_late_response_replaces_all_pooled_connections() {
+        #[expect(deprecated, reason = "see `tandem_client::tls::provider`")]
         drop(rustls::crypto::ring::default_provider().install_default());
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());

@@ -61,9 +61,7 @@ pub(super) fn services(desired: &Desired) -> Vec<Service> {
             type_: Some(access.kind.as_str().into()),
             load_balancer_class: balancer.and_then(|it| it.load_balancer_class.clone()),
             load_balancer_source_ranges: Some(
-                balancer
-                    .map(|it| it.load_balancer_source_ranges.clone())
-                    .unwrap_or_default(),
+                balancer.map_or_default(|it| it.load_balancer_source_ranges.clone()),
             ),
             ..ServiceSpec::default()
         }),

@@ -537,7 +537,7 @@ impl Runtime for KubernetesRuntime {
         let answered = replies.iter().map(|reply| reply.request.clone());
         self.answered.note(answered);
         let readers = services.get(&desired.valid.name.service(SUFFIX_RO));
-        let readers = readers.map(Vec::as_slice).unwrap_or_default();
+        let readers = readers.map_or_default(Vec::as_slice);
         let own = self.own(desired);
         let mut due = arrange::services(desired, services, rw_ports, |name| own.service(name));
         recall::note_moves(own, services, &mut due);

@@ -43,7 +43,7 @@ pub(crate) async fn read_pin(
         .await?;
     // The label's value can differ from the name of the node.
     Ok(pin_of(&volume).map(|(key, value)| {
-        let nodes = world.nodes().map(Store::state).unwrap_or_default();
+        let nodes = world.nodes().map_or_default(Store::state);
         let found = nodes
             .iter()
             .find(|it| it.labels().get(key).is_some_and(|label| label == value));

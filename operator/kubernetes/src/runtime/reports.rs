@@ -54,7 +54,7 @@ impl ReportMap {
         let name = names::failovers(&runtime.desired().valid.name);
         let target = Target::new("ConfigMap", &name, Part::Reports);
         let data = match runtime.writes().read(&runtime.desired(), &target).await {
-            Ok(found) => found.map(|map| data(&map)).unwrap_or_default(),
+            Ok(found) => found.map_or_default(|map| data(&map)),
             // The status reports the conflict, and reports are queued until the name is free.
             Err(Error::NameTaken { .. } | Error::FormerObject { .. }) => BTreeMap::new(),
             Err(error) => return Err(error),

@@ -215,7 +215,7 @@ impl KubernetesShards {
             value: passwords.first().cloned().map_or_else(random, Ok)?,
             annotations: BTreeMap::new(),
         };
-        let replacement = Some(replacement).filter(|_| !is_users && !valid.pause);
+        let replacement = (!is_users && !valid.pause).then_some(replacement);
         known
             .password
             .refresh(own, &self.writes, name, valid.auth.key(), replacement)
@@ -473,11 +473,7 @@ impl ShardRuntime for KubernetesShards {
                 is_ready: is_staying && sharding::is_ready(&conditions),
                 conditions,
                 archive: shard.status.as_ref().and_then(|it| it.archive.clone()),
-                instances: shard
-                    .status
-                    .as_ref()
-                    .map(Status::instances)
-                    .unwrap_or_default(),
+                instances: shard.status.as_ref().map_or_default(Status::instances),
                 writer: self.writer(&shard),
                 access: access.clone(),
             };

@@ -7,7 +7,6 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use k8s_openapi::ByteString;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection};
@@ -108,7 +107,9 @@ async fn a_handshake_finds_an_instance_with_an_expired_certificate() {
         let data: BTreeMap<String, ByteString> = from_json(&secret(age_days, 90)["data"]).unwrap();
         let certificate = CertificateDer::from_pem_slice(&data["tls.crt"].0).unwrap();
         let key = PrivateKeyDer::from_pem_slice(&data["tls.key"].0).unwrap();
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        #[expect(deprecated, reason = "see `tandem_client::tls::provider`")]
+        let provider = rustls::crypto::ring::default_provider();
+        let config = ServerConfig::builder_with_provider(Arc::new(provider))
             .with_safe_default_protocol_versions()
             .unwrap()
             .with_no_client_auth()

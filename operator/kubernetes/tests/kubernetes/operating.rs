@@ -62,7 +62,7 @@ pub(crate) fn readiness(server: &Server, plural: &str, name: &str) -> String {
     let ready = conditions.find(|condition| condition["type"] == "Ready");
     let text = |ready: &Value, field: &str| ready[field].as_str().unwrap().to_string();
     let both = |ready| format!("{}: {}", text(ready, "reason"), text(ready, "message"));
-    ready.map(both).unwrap_or_default()
+    ready.map_or_default(both)
 }
 
 /// Returns a pod of the resource `dm`, with or without secrets.

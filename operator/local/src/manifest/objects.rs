@@ -20,9 +20,7 @@ pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Vec<Value>, Error> {
         let location = source.location().filter(|_| !text.contains("Secret"));
         let line = location.and_then(|at| text.lines().nth((at.line() as usize).checked_sub(1)?));
         Error::ParseManifest {
-            excerpt: line
-                .map(|line| format!(" at `{}`", line.trim()))
-                .unwrap_or_default(),
+            excerpt: line.map_or_default(|line| format!(" at `{}`", line.trim())),
             path: path.into(),
             source,
         }

@@ -37,7 +37,7 @@ pub(super) fn remote(
         member: is_member,
         connected: found.remote.is_some_and(|remote| remote.is_connected),
         state: state.into(),
-        reason: problem.map(|problem| problem.1).unwrap_or_default(),
+        reason: problem.map_or_default(|problem| problem.1),
         writer: writers(found),
         lag_records: all().map(|one| one.pending.max(one.incoming)).sum(),
         lag_seconds: lag_ms / 1000,

@@ -213,7 +213,7 @@ impl Wanted<'_> {
             }
         }
         let shares = shares(self.spec);
-        let known = found.remote.map(|it| it.shares.clone()).unwrap_or_default();
+        let known = found.remote.map_or_default(|it| it.shares.clone());
         if shares != known {
             commands.push(Command::Share(shares));
         }

@@ -335,7 +335,7 @@ fn plan_settings(fleet: &Fleet, group: &GroupState<'_>, observed: &Observed) -> 
                     .or_insert_with(|| "yes".into());
             }
             let external = observed.instances.get(name)?.placement.external.as_ref();
-            let wanted = external.map(ToString::to_string).unwrap_or_default();
+            let wanted = external.map_or_default(ToString::to_string);
             if have.get(EXTERNAL_ADDRESS_KEY).map_or("", String::as_str) != wanted {
                 settings.insert(EXTERNAL_ADDRESS_KEY.into(), wanted);
             }

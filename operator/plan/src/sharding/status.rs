@@ -35,8 +35,7 @@ pub fn status(
         ready: seen.get(number).is_some_and(|it| it.is_ready),
         address: seen
             .get(number)
-            .map(|it| it.addresses.primary.to_string())
-            .unwrap_or_default(),
+            .map_or_default(|it| it.addresses.primary.to_string()),
         partitions: map.owned_by(*number).collect(),
     };
     let moves = moves(wanted, map, seen);
@@ -431,7 +430,7 @@ fn balanced(
         (Some(one), None) => {
             let (partition, to) = (one.partition, &one.to);
             let note = Some(&one.message).filter(|it| !it.is_empty());
-            let note = note.map(|it| format!(" ({it})")).unwrap_or_default();
+            let note = note.map_or_default(|it| format!(" ({it})"));
             (
                 false,
                 "Moving",

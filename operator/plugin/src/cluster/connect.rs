@@ -30,7 +30,7 @@ pub(crate) async fn client(target: &Target) -> Result<Client, Error> {
     let Some(proxy) = proxy else {
         return Client::try_from(config).map_err(Error::Connect);
     };
-    let matcher = Matcher::builder().all(proxy).build();
+    let matcher = Matcher::builder().all(proxy).build_lossy();
     let proxy = matcher.intercept(&config.cluster_url);
     let is_supported =
         |proxy: &Intercept| !matches!(proxy.uri().scheme_str(), Some("socks4" | "socks4a"));
@@ -111,7 +111,10 @@ fn proxy_for(server: &Uri, variable: impl Fn(&str) -> Option<String>) -> Option<
             suffix if suffix.starts_with('.') => host.ends_with(suffix),
             // An address, a network, or a domain with its subdomains.
             _ => {
-                let matcher = Matcher::builder().all("http://proxy").no(name).build();
+                let matcher = Matcher::builder()
+                    .all("http://proxy")
+                    .no(name)
+                    .build_lossy();
                 matcher.intercept(server).is_none()
             }
         }

@@ -18,9 +18,7 @@ pub(super) fn output_limits(limits: &OutputBufferLimits) -> String {
 }
 
 pub(super) fn address(address: Option<&Address>) -> String {
-    address
-        .map(|Address { host, port }| format!("{host} {port}"))
-        .unwrap_or_default()
+    address.map_or_default(|Address { host, port }| format!("{host} {port}"))
 }
 
 pub(super) fn join(values: &[impl ToString]) -> String {
@@ -32,14 +30,11 @@ pub(super) fn join(values: &[impl ToString]) -> String {
 }
 
 pub(super) fn exposed(secret: Option<&Secret>) -> String {
-    secret
-        .map(|secret| secret.expose().to_owned())
-        .unwrap_or_default()
+    secret.map_or_default(|secret| secret.expose().to_owned())
 }
 
 pub(super) fn path(path: Option<&PathBuf>) -> String {
-    path.map(|path| path.display().to_string())
-        .unwrap_or_default()
+    path.map_or_default(|path| path.display().to_string())
 }
 
 pub(super) fn seconds(duration: Duration) -> String {

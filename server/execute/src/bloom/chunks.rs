@@ -59,10 +59,7 @@ pub(super) fn header(layers: &[Layer]) -> Vec<u8> {
         .fold(0, u64::saturating_add);
     let mut out = items.to_le_bytes().to_vec();
     out.extend((layers.len() as u32).to_le_bytes());
-    let options = layers
-        .last()
-        .map(|last| options_of(last.plan))
-        .unwrap_or_default();
+    let options = layers.last().map_or_default(|last| options_of(last.plan));
     out.extend(
         options
             .map(|number| (number as u32).to_le_bytes())

@@ -3,7 +3,7 @@
 use super::layer::{self, BLOCK_BYTES, Hash, LAYERS_MAX, Layer, Plan, bits_of, block_name};
 use crate::env::Env;
 use crate::refusal::Refusal;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::ops::Range;
 use tandem_merge::{Draft, Kind};
 
@@ -15,9 +15,9 @@ pub const FILTER_FULL: &str = "non scaling filter is full";
 pub(super) struct Filter<'k> {
     pub(super) key: &'k [u8],
     /// Never empty. Each has the items of all writers, and new ones go to the last.
-    pub(super) layers: SmallVec<[Layer; 4]>,
+    pub(super) layers: SmallVec<Layer, 4>,
     /// Items that the local writer has added to each layer.
-    own_items: SmallVec<[u64; 4]>,
+    own_items: SmallVec<u64, 4>,
 }
 
 impl<'k> Filter<'k> {
@@ -25,19 +25,19 @@ impl<'k> Filter<'k> {
     pub(super) fn new(key: &'k [u8], plan: Plan) -> Self {
         Self {
             key,
-            layers: smallvec![Layer {
+            layers: SmallVec::from([Layer {
                 number: 0,
                 plan,
-                items: 0
-            }],
-            own_items: smallvec![0],
+                items: 0,
+            }]),
+            own_items: SmallVec::from([0]),
         }
     }
 
     /// Reads the layers of a key that is a filter. `writer` is the local one.
     pub(super) fn read(draft: &Draft<'_>, key: &'k [u8], writer: u32) -> Self {
         let elements = draft.by_name(key, Kind::Bloom);
-        let mut found = SmallVec::<[(Layer, u64); 4]>::new();
+        let mut found = SmallVec::<(Layer, u64), 4>::new();
         for (part, by) in elements
             .range(0..usize::MAX)
             .map_while(|(name, value)| Layer::read(name, value))

@@ -16,7 +16,7 @@ pub(super) fn estimate(registers: &[u8]) -> u64 {
     let all = REGISTERS as f64;
     let mut z = all * tau((all - f64::from(counts[HIGHEST + 1])) / all);
     for count in counts[1..=HIGHEST].iter().rev() {
-        z = (z + f64::from(*count)) * 0.5;
+        z = f64::midpoint(z, f64::from(*count));
     }
     z += all * sigma(f64::from(counts[0]) / all);
     (ALPHA * all * all / z).round() as u64

@@ -326,7 +326,7 @@ impl<'d, 'o> Edit<'d, 'o> {
         values: &[Packed],
         env: &Env<'_>,
     ) -> Result<usize> {
-        let [mut left, right] = neighbours.map(|item| item.map(Item::label).unwrap_or_default());
+        let [mut left, right] = neighbours.map(|item| item.map_or_default(Item::label));
         let writer = env.distinct_writer(self.draft);
         let outer = array.prefix();
         for value in values {

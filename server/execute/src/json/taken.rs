@@ -98,7 +98,7 @@ impl Taken {
     /// Returns the bitmap of a block with further indexes, without the zeros at its end.
     pub(super) fn bitmap_with(&self, number: usize, indexes: &[usize]) -> Vec<u8> {
         let block = self.0.iter().find(|block| block.number == number);
-        let mut words = block.map(|block| block.words).unwrap_or_default();
+        let mut words = block.map_or_default(|block| block.words);
         for index in indexes {
             words[index % BLOCK_CHILDREN / WORD_BITS] |= 1 << (index % WORD_BITS);
         }

@@ -44,7 +44,7 @@ struct Reader<'t> {
     copied: usize,
     out: Vec<u8>,
     /// Hashes of the names in the objects that are open.
-    names: SmallVec<[u64; 32]>,
+    names: SmallVec<u64, 32>,
     depth_max: usize,
 }
 

@@ -42,7 +42,7 @@ impl Shape {
 #[derive(Debug, Clone)]
 pub(crate) enum Value {
     /// The canonical text of anything but an array or object.
-    Scalar(SmallVec<[u8; 16]>),
+    Scalar(SmallVec<u8, 16>),
     Array(Vec<Value>),
     Object(Box<IndexMap<String, Value>>),
 }
@@ -93,7 +93,7 @@ impl Value {
     }
 
     pub(super) fn scalar(text: impl AsRef<[u8]>) -> Self {
-        Self::Scalar(SmallVec::from_slice(text.as_ref()))
+        Self::Scalar(SmallVec::from(text.as_ref()))
     }
 
     pub(super) fn string(text: &str) -> Self {

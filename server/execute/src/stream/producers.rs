@@ -173,7 +173,7 @@ impl<'a> Receipt<'a> {
 /// that of Redis, so imported receipts stay valid.
 pub(super) fn digest(fields: &[&[u8]]) -> [u8; 16] {
     let (mut sum_low, mut sum_high, mut xor) = (0_u64, 0_u64, 0_u128);
-    for pair in fields.chunks_exact(2) {
+    for pair in fields.as_chunks::<2>().0 {
         let length = (pair[0].len() as u64).to_le_bytes();
         let hash = xxh3_128(&[pair[0], &length, pair[1]].concat());
         sum_low = sum_low.wrapping_add(hash as u64);

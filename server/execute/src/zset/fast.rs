@@ -30,7 +30,7 @@ pub(crate) fn run(
             let scores = pairs
                 .iter()
                 .map(|[new, _]| float(new).ok().map(f64::to_le_bytes));
-            let scores: SmallVec<[_; ELEMENTS_INLINE]> = scores.collect::<Option<_>>()?;
+            let scores: SmallVec<_, ELEMENTS_INLINE> = scores.collect::<Option<_>>()?;
             let members = pairs
                 .iter()
                 .zip(&scores)

@@ -4,7 +4,7 @@ use super::bounds::{Names, Scores};
 use super::{answer_members, is_zset, store};
 use crate::argument::{integer, is};
 use crate::refusal::{Done, Refusal};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::ops::Range;
 use tandem_merge::{Bounds, Draft, Elements, Kind, Wanted, indexes, score};
 use tandem_proto::{CommandId, Reply};
@@ -255,7 +255,7 @@ pub(crate) fn removed_count(id: CommandId, args: &[&[u8]], draft: &Draft<'_>) ->
 }
 
 /// Returns the members that a command on a range uses, given its words after the key.
-pub(crate) fn wanted<'a>(id: CommandId, words: &[&[u8]]) -> SmallVec<[Wanted<'a>; 2]> {
+pub(crate) fn wanted<'a>(id: CommandId, words: &[&[u8]]) -> SmallVec<Wanted<'a>, 2> {
     if matches!(id, CommandId::ZRemRangeByRank | CommandId::ZRemRangeByScore) {
         let bounds = Span::removed(id, words).ok().and_then(Span::bounds);
         return bounds.map(Wanted::Removed).into_iter().collect();
@@ -271,10 +271,10 @@ pub(crate) fn wanted<'a>(id: CommandId, words: &[&[u8]]) -> SmallVec<[Wanted<'a>
     };
     match request.span.bounds() {
         Some(Bounds::Ranks(start, stop)) if request.is_reversed => {
-            smallvec![Wanted::Range(Bounds::Ranks(-1 - stop, -1 - start))]
+            SmallVec::from([Wanted::Range(Bounds::Ranks(-1 - stop, -1 - start))])
         }
         Some(Bounds::Scores(min, max)) if is_count || request.count >= 0 => {
-            smallvec![Wanted::Scored(min, &[]), Wanted::Scored(max, &[])]
+            SmallVec::from([Wanted::Scored(min, &[]), Wanted::Scored(max, &[])])
         }
         bounds => bounds.map(Wanted::Range).into_iter().collect(),
     }

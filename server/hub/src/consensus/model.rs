@@ -314,10 +314,7 @@ impl Model for Hub {
             Property::always(READS_LATEST, |_, state: &State| {
                 let accepted = state.machines.iter().map(|voter| {
                     let version = voter.acceptor.accepted.as_ref();
-                    (
-                        voter.node,
-                        version.map(|one| one.ballot).unwrap_or_default(),
-                    )
+                    (voter.node, version.map_or_default(|one| one.ballot))
                 });
                 let mut outdated = state.chosen.iter().rev().skip(1);
                 outdated.all(|version| !version.is_latest(accepted.clone()))

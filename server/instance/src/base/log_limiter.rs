@@ -43,7 +43,7 @@ impl LogLimiter {
         let next_ms = now_ms + PERIOD.as_millis() as u64;
         let admitted = self
             .next_ms
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |due| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |due| {
                 (due <= now_ms).then_some(next_ms)
             });
         if admitted.is_err() {

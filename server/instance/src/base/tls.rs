@@ -189,7 +189,7 @@ impl Identity {
             roots.add(one).map_err(|error| rejected(&error))?;
         }
         let roots = Arc::new(roots);
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = tandem_client::tls::provider();
         let accepting = |asked: AuthClients| {
             let versions = ServerConfig::builder_with_provider(Arc::clone(&provider))
                 .with_safe_default_protocol_versions();

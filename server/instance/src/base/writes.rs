@@ -53,7 +53,7 @@ pub enum WriteStatus {
 #[derive(Debug, Clone, Default)]
 pub struct Writes {
     /// Sorted by database.
-    last: SmallVec<[Write; 1]>,
+    last: SmallVec<Write, 1>,
     /// The [bits](bit_of) of the databases on whose write an unsent reply depends.
     unsent: u64,
 }

@@ -8,7 +8,8 @@ use super::facts::Facts;
 use super::report::GroupReport;
 use super::summary::{Appointment, Definition, State, Summary, Ticket};
 use crate::reservations::Frontier;
-use hmac::{Hmac, Mac as _};
+use data_encoding::HEXLOWER;
+use hmac::{Hmac, KeyInit as _, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -69,7 +70,7 @@ impl Key {
 
     /// Returns a name for the key that does not reveal it.
     pub fn id(&self) -> String {
-        let mut digest = format!("{:x}", Sha256::digest(&self.0));
+        let mut digest = HEXLOWER.encode(&Sha256::digest(&self.0));
         digest.truncate(16);
         digest
     }
@@ -302,7 +303,7 @@ impl Catalog {
     /// Returns what a duplication does when its log cannot be delivered.
     pub fn fail_mode(&self, id: u64) -> FailMode {
         let one = self.definitions.get(&id);
-        one.map(|one| one.terms.fail_mode).unwrap_or_default()
+        one.map_or_default(|one| one.terms.fail_mode)
     }
 
     /// Returns the phase of a duplication, whether or not it is paused.

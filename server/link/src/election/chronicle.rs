@@ -172,7 +172,7 @@ impl Chronicle {
         let outage_ms = before.and_then(|it| it.at_ms).map(|it| now.since(it));
         let election = Election {
             term,
-            from: before.map(|it| it.leader.clone()).unwrap_or_default(),
+            from: before.map_or_default(|it| it.leader.clone()),
             to: facts.id().clone(),
             cause: motive.map_or(ElectionCause::Transfer, |(_, cause)| cause),
             last_served_ms: outage_ms.map(|it| now.wall_ms.saturating_sub(it)),

@@ -128,7 +128,7 @@ impl Facts {
                 is_open: role == Role::Leading(term),
                 majority_ms: quorum.heard_ms().max(quorum.progress_ms()),
                 uncommitted_bytes: uncommitted.sum(),
-                in_sync: leader.map(|it| it.in_sync).unwrap_or_default(),
+                in_sync: leader.map_or_default(|it| it.in_sync),
                 unaware: quorum.unaware(),
             }
         });
@@ -211,7 +211,7 @@ impl Facts {
     }
 
     pub(super) fn timing(&self) -> ElectionTiming {
-        self.charter().map(|it| it.timing).unwrap_or_default()
+        self.charter().map_or_default(|it| it.timing)
     }
 
     /// Returns the election timeout. One below the lease would gain nothing, because the winner waits for that.

@@ -185,11 +185,7 @@ impl Quorum {
     /// Returns the timeouts in the charter, or else the default ones.
     pub fn timing(&self) -> ElectionTiming {
         let standing = self.standing.lock();
-        standing
-            .charter
-            .as_ref()
-            .map(|it| it.timing)
-            .unwrap_or_default()
+        standing.charter.as_ref().map_or_default(|it| it.timing)
     }
 
     /// Returns the id of this instance.

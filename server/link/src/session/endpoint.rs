@@ -144,7 +144,7 @@ impl Permits {
     pub fn take(&self) -> Option<Permit> {
         let take = |free: usize| free.checked_sub(1);
         self.free
-            .fetch_update(Ordering::AcqRel, Ordering::Acquire, take)
+            .try_update(Ordering::AcqRel, Ordering::Acquire, take)
             .ok()?;
         let permit = Permit(Arc::clone(&self.free));
         self.hold_point.begin()?;

@@ -119,7 +119,7 @@ impl PausedResyncs {
     /// Takes all resyncs, because a candidate is about to collect records from other sources.
     pub fn take_all(&self) -> Vec<Paused> {
         let mut all = self.all.lock();
-        let taken = all.as_mut().map(std::mem::take).unwrap_or_default();
+        let taken = all.as_mut().map_or_default(std::mem::take);
         taken.into_values().collect()
     }
 

@@ -284,7 +284,7 @@ pub(crate) enum Amount {
 #[derive(Debug, Default)]
 pub(crate) struct Parts<'a> {
     pub(crate) value: Option<Cow<'a, [u8]>>,
-    pub(crate) shares: SmallVec<[Share; 2]>,
+    pub(crate) shares: SmallVec<Share, 2>,
 }
 
 impl<'a> Parts<'a> {

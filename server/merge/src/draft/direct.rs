@@ -364,9 +364,7 @@ pub fn add(
     });
     Ok(match target.value {
         Number::Float(value) => {
-            let view = left
-                .map(|object| object.cell(kind, element, origins))
-                .unwrap_or_default();
+            let view = left.map_or_default(|object| object.cell(kind, element, origins));
             let parts = parts_with_addition(&view, Some(addition), hide, origins);
             float_after(parts.amount(kind), value)
         }

@@ -23,7 +23,7 @@ pub struct DueField {
     /// The deadline that counts for the field, or [`NEVER`].
     winner: Stamp,
     /// The records that have set the expiries of the field.
-    by: SmallVec<[Dot; 2]>,
+    by: SmallVec<Dot, 2>,
     /// The record that has written the value, unless there are several, or increments.
     value: Option<Dot>,
 }

@@ -20,7 +20,7 @@ impl Pending<'_> {
         }
         let kind = Kind::Hash;
         let cells = self.cells[kind as usize].iter();
-        let mut added: SmallVec<[_; 8]> = cells
+        let mut added: SmallVec<_, 8> = cells
             .filter_map(|(name, cell)| Some((cell.added?, name)))
             .take(LISTED_MAX + 1)
             .collect();
@@ -28,7 +28,7 @@ impl Pending<'_> {
             return;
         }
         added.sort_unstable();
-        let added: SmallVec<[_; 8]> = added.iter().map(|(_, name)| *name).collect();
+        let added: SmallVec<_, 8> = added.iter().map(|(_, name)| *name).collect();
         let stay = |name: &[u8]| {
             let touched = self.touched(kind, name);
             touched.is_none_or(|cell| cell.added.is_none() && cell.has_value())

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 const FEW_MAX: usize = 16;
 
 /// A short name needs no allocation.
-type Name = SmallVec<[u8; 32]>;
+type Name = SmallVec<u8, 32>;
 
 /// Returns the length of a name with its last byte, because names often share a prefix.
 #[inline]
@@ -81,10 +81,10 @@ impl<V> NameMap<V> {
             self.many = Some(Box::new(entries.collect()));
         }
         if let Some(many) = &mut self.many {
-            return many.entry(Name::from_slice(name)).or_insert_with(create);
+            return many.entry(Name::from(name)).or_insert_with(create);
         }
         let at = self.few.partition_point(|(_, known, _)| **known < *name);
-        let entry = (tag(name), Name::from_slice(name), create());
+        let entry = (tag(name), Name::from(name), create());
         self.few.insert(at, entry);
         &mut self.few[at].2
     }

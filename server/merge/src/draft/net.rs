@@ -23,7 +23,7 @@ impl Draft<'_> {
                 watermarks: Watermarks(&self.flush_watermarks),
             });
         }
-        let mut keys: SmallVec<[_; 4]> = self.keys.iter().collect();
+        let mut keys: SmallVec<_, 4> = self.keys.iter().collect();
         keys.sort_unstable_by_key(|(_, pending)| pending.order);
         // A later copy may replace the source of an earlier one.
         for (key, pending) in &keys {
@@ -273,7 +273,7 @@ impl KeyEffects<'_, '_> {
         let pending = self.pending;
         let key = self.key;
         for (kind, cells) in pending.written() {
-            let mut cells: SmallVec<[_; 8]> = cells.iter().collect();
+            let mut cells: SmallVec<_, 8> = cells.iter().collect();
             if kind == Kind::List && cells.len() > 1 {
                 // Pushes are applied fastest in the order in which they were made.
                 cells.sort_by_cached_key(|(name, _)| position::drafted_index(name));

@@ -15,7 +15,7 @@ use crate::object::{Object, Walk};
 use crate::origin::Origins;
 use crate::roster::{WIDTHS, tag_of, tags};
 use crate::stamp::Stamp;
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// Most fields of a hash that has a roster.
 pub(super) const LISTED_MAX: usize = 128;
@@ -23,7 +23,7 @@ pub(super) const LISTED_MAX: usize = 128;
 const HASH_BYTES_MAX: usize = 64 << 10;
 
 /// An encoded roster.
-type Roster = SmallVec<[u8; 128]>;
+type Roster = SmallVec<u8, 128>;
 
 /// Sort key of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -48,12 +48,12 @@ fn lists_exactly<'n>(roster: &[u8], names: impl Iterator<Item = &'n [u8]>) -> bo
 /// Returns a roster without the fields that were removed, or `None` if it lacks one of the names.
 fn pruned<'n>(roster: &[u8], names: impl Iterator<Item = &'n [u8]>) -> Option<Roster> {
     let (width, old) = tags(roster)?;
-    let mut wanted: SmallVec<[u64; LISTED_MAX]> =
+    let mut wanted: SmallVec<u64, LISTED_MAX> =
         names.map(|name| tag_of(name_hash(name), width)).collect();
     wanted.sort_unstable();
-    let mut kept = Roster::from_slice(&roster[..1]);
+    let mut kept = Roster::from(&roster[..1]);
     for tag in old.filter(|tag| wanted.binary_search(tag).is_ok()) {
-        kept.extend_from_slice(&tag.to_le_bytes()[..width]);
+        kept.extend(&tag.to_le_bytes()[..width]);
     }
     (kept.len() == 1 + wanted.len() * width).then_some(kept)
 }
@@ -61,16 +61,16 @@ fn pruned<'n>(roster: &[u8], names: impl Iterator<Item = &'n [u8]>) -> Option<Ro
 /// Appends names to a roster. Returns `None` if it has one of their tags already, unless tags cannot be any wider.
 fn extended<'n>(roster: &[u8], names: impl Iterator<Item = &'n [u8]>) -> Option<Roster> {
     let (width, old) = tags(roster)?;
-    let mut taken = SmallVec::<[u64; LISTED_MAX]>::new();
+    let mut taken = SmallVec::<u64, LISTED_MAX>::new();
     taken.extend(old);
-    let mut roster = Roster::from_slice(roster);
+    let mut roster = Roster::from(roster);
     for name in names {
         let tag = tag_of(name_hash(name), width);
         if taken.contains(&tag) && width < *WIDTHS.end() {
             return None;
         }
         taken.push(tag);
-        roster.extend_from_slice(&tag.to_le_bytes()[..width]);
+        roster.extend(&tag.to_le_bytes()[..width]);
     }
     Some(roster)
 }
@@ -86,9 +86,9 @@ pub(super) struct Stored<'o> {
 
 impl<'o> Stored<'o> {
     /// Returns the concurrent writes of the roster that have not expired, oldest first.
-    fn rosters(self) -> SmallVec<[Sibling<'o>; 1]> {
+    fn rosters(self) -> SmallVec<Sibling<'o>, 1> {
         let Some(object) = self.object else {
-            return smallvec![];
+            return SmallVec::new();
         };
         let hide = object.hidden_upto(self.now);
         let mut rosters = object.cell(Kind::FieldExpiry, ROSTER, self.origins).dots;
@@ -105,7 +105,7 @@ impl<'o> Stored<'o> {
 
     /// Returns a function that finds the place of a field.
     pub(super) fn places(self) -> impl Fn(&[u8]) -> Place {
-        let mut rosters = SmallVec::<[_; 1]>::new();
+        let mut rosters = SmallVec::<_, 1>::new();
         for (width, tags) in self.rosters().iter().filter_map(|one| tags(one.value)) {
             let mut indexes: Vec<(u64, usize)> = tags.zip(0..).collect();
             indexes.sort_unstable();
@@ -183,7 +183,7 @@ impl<'o> Stored<'o> {
     /// Builds a roster with the narrowest tags that tell all fields apart.
     fn rebuilt(self, kept: impl Iterator<Item = &'o [u8]>, added: &[&[u8]]) -> Option<Roster> {
         let place = self.places();
-        let mut kept: SmallVec<[_; 8]> = kept.map(|name| (place(name), name)).collect();
+        let mut kept: SmallVec<_, 8> = kept.map(|name| (place(name), name)).collect();
         kept.sort_unstable();
         WIDTHS.into_iter().find_map(|width| {
             let roster = extended(&[width as u8], kept.iter().map(|(_, name)| *name))?;

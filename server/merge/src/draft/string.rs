@@ -137,9 +137,7 @@ impl Pending<'_> {
             return false;
         }
         let base = self.base_of(Kind::String);
-        let stored = base
-            .map(|base| StoredString::of(base, patcher))
-            .unwrap_or_default();
+        let stored = base.map_or_default(|base| StoredString::of(base, patcher));
         let may_fold = stored.may_fold(patcher);
         if may_fold && (is_short || self.patches.len() >= SCANNED_PATCHES_MAX) {
             return false;

@@ -28,7 +28,7 @@ struct Element<'a> {
 struct Cells<'a> {
     end: Option<End>,
     roster: Option<&'a [u8]>,
-    elements: SmallVec<[Element<'a>; 8]>,
+    elements: SmallVec<Element<'a>, 8>,
 }
 
 impl Object {

@@ -47,11 +47,11 @@ impl TtlDot {
 #[derive(Debug, Clone)]
 pub(crate) struct General {
     pub(crate) key: Box<[u8]>,
-    pub(crate) types: SmallVec<[TypeDot; 1]>,
-    pub(crate) ttl: SmallVec<[TtlDot; 1]>,
+    pub(crate) types: SmallVec<TypeDot, 1>,
+    pub(crate) ttl: SmallVec<TtlDot, 1>,
     /// One table for each type that has elements, sorted by kind. The value of a string is the element with the empty
     /// name.
-    pub(crate) tables: SmallVec<[Table; 1]>,
+    pub(crate) tables: SmallVec<Table, 1>,
     pub(crate) store_flags: u8,
     pub(crate) tally: TallySlot,
 }

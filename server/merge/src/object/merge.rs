@@ -69,15 +69,13 @@ fn merge_general(
 
 /// Applies rule 6 to two lists. `name` returns an item's dot, with a tag that distinguishes items of the same dot.
 fn join<T: Clone, const N: usize>(
-    mine: &mut smallvec::SmallVec<[T; N]>,
+    mine: &mut smallvec::SmallVec<T, N>,
     my_vv: &VersionVector,
     theirs: &[T],
     their_vv: &VersionVector,
     name: impl Fn(&T) -> (u8, Dot),
-) where
-    [T; N]: smallvec::Array<Item = T>,
-{
-    let old: smallvec::SmallVec<[(u8, Dot); 4]> = mine.iter().map(&name).collect();
+) {
+    let old: smallvec::SmallVec<(u8, Dot), 4> = mine.iter().map(&name).collect();
     mine.retain(|one| {
         !their_vv.covers(name(one).1) || theirs.iter().any(|other| name(other) == name(one))
     });

@@ -17,7 +17,7 @@ use crate::collection::order::{Order, Target};
 use crate::effect::{CellId, Effect, Kind, ROSTER};
 use crate::origin::Origins;
 use crate::stamp::{End, Stamp};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 
 /// First byte of this form. As the flags of a packed string it would mean a value without a type, which cannot occur.
 const MARK: u8 = u8::MAX;
@@ -117,7 +117,7 @@ impl<'a> Small<'a> {
         let has_dot = (born.dot, born.stamp) != leaf.base();
         let (roster_flags, roster) = match roster {
             Some((written, value)) => encode_roster(written, value, leaf.base())?,
-            None => (0, smallvec![]),
+            None => (0, SmallVec::new()),
         };
         let flags = roster_flags
             | if has_dot { TYPE_DOT } else { 0 }
@@ -378,18 +378,17 @@ fn only_roster(table: &Table) -> Option<(Written, &[u8])> {
 }
 
 /// Returns the flags and the bytes of a roster, or `None` if it is too long for this form.
-fn encode_roster(
-    written: Written,
-    value: &[u8],
-    base: Written,
-) -> Option<(u8, SmallVec<[u8; 256]>)> {
-    let (mut flags, mut bytes) = (HAS_ROSTER, smallvec![u8::try_from(value.len()).ok()?]);
+fn encode_roster(written: Written, value: &[u8], base: Written) -> Option<(u8, SmallVec<u8, 256>)> {
+    let (mut flags, mut bytes) = (
+        HAS_ROSTER,
+        SmallVec::from([u8::try_from(value.len()).ok()?]),
+    );
     if written != base {
         flags |= ROSTER_DOT;
         bytes.resize(1 + WRITTEN_BYTES, 0);
         set_written(&mut bytes, 1, written);
     }
-    bytes.extend_from_slice(value);
+    bytes.extend(value);
     Some((flags, bytes))
 }
 

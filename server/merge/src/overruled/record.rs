@@ -174,9 +174,7 @@ impl<'a> Meeting<'a> {
         let origins = self.contest.origins;
         let writes = if kind == Kind::List {
             let position = position::from_record(name, record.dot, origins);
-            position
-                .map(|name| object.cell(kind, &name, origins).dots)
-                .unwrap_or_default()
+            position.map_or_default(|name| object.cell(kind, &name, origins).dots)
         } else {
             object.cell(kind, name, origins).dots
         };

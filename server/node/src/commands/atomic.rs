@@ -234,7 +234,7 @@ fn view_of<'a, 'v, 'd>(
 fn finish(
     mut drafts: ByDatabase<Draft<'_>>,
     buffer: &mut EffectWriter,
-) -> SmallVec<[(StoredDatabase, EffectWriter); 1]> {
+) -> SmallVec<(StoredDatabase, EffectWriter), 1> {
     let mut written = SmallVec::new();
     while let Some((number, draft)) = drafts.pop() {
         let mut effects = std::mem::take(buffer);

@@ -317,7 +317,7 @@ async fn update_peers(server: &Server, target: &Target, before: &Meta) {
             .peers()
             .ask(&peer.target, Port::Client, ASK_TIMEOUT)
             .await;
-        let links = status.map(|status| status.links).unwrap_or_default();
+        let links = status.map_or_default(|status| status.links);
         let mut theirs: Vec<Peer> = links
             .into_iter()
             .filter(|link| link.kind == LinkKind::Peer && link.server_id != before.server_id)

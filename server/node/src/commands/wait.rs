@@ -32,7 +32,7 @@ enum Counted {
 #[derive(Debug, Clone)]
 struct WaitRequest {
     /// Last write of the connection to each database; empty if there is none.
-    writes: SmallVec<[Write; 1]>,
+    writes: SmallVec<Write, 1>,
     /// Whether the local log has to be synced.
     local: bool,
     /// Number of required confirmations.

@@ -75,7 +75,7 @@ impl<'s> Control<'s> {
                 .as_ref()
                 .is_some_and(|old| old.is_incomplete || old.instance_id != meta.instance_id),
             awaits_snapshot: old.as_ref().is_none_or(|old| old.awaits_snapshot),
-            loaded: old.map(|old| old.loaded).unwrap_or_default(),
+            loaded: old.map_or_default(|old| old.loaded),
             instance_id: meta.instance_id,
             server_id: meta.server_id,
         };
@@ -223,10 +223,7 @@ pub(crate) async fn watch_primary(server: Arc<Server>) {
         let Some(target) = meta.follow.filter(|_| meta.role == StoredRole::Replica) else {
             continue;
         };
-        let (links, _) = server
-            .links()
-            .map(|links| links.status())
-            .unwrap_or_default();
+        let (links, _) = server.links().map_or_default(|links| links.status());
         if links.iter().any(|link| link.state != LinkState::Connecting) {
             continue;
         }

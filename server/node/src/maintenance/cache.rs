@@ -146,7 +146,7 @@ impl<'s> Cache<'s> {
         let (state, store) = (&self.server.eviction, &self.server.instance.store);
         let limits = self.limits();
         let coverage = limits.as_ref().map_or(Coverage::Off, Limits::coverage);
-        let counting = limits.as_ref().map(Limits::counting).unwrap_or_default();
+        let counting = limits.as_ref().map_or_default(Limits::counting);
         for database in store.selectable() {
             database.cells.usage.configure(coverage, counting);
         }
@@ -266,11 +266,7 @@ impl<'s> Cache<'s> {
     /// Notes whether a link that has just connected still applies its backlog. Until then, the data can be larger than it
     /// will be, and keys can have an expiry that was removed long ago.
     fn watch_links(&mut self) {
-        let links = self
-            .server
-            .links()
-            .map(|links| links.status().0)
-            .unwrap_or_default();
+        let links = self.server.links().map_or_default(|links| links.status().0);
         let connections = links
             .iter()
             .map(|link| link.full_resyncs + link.partial_resyncs)

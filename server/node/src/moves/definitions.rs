@@ -441,7 +441,7 @@ fn encode_hash(fields: &Fields, reply: &mut Reply<'_>) {
 
 fn decode_hash(words: &Value) -> Option<Fields> {
     let mut fields = Fields::new();
-    for pair in words.as_elements()?.chunks_exact(2) {
+    for pair in words.as_elements()?.as_chunks::<2>().0 {
         let name = pair[0].as_bytes()?;
         let value = pair[1].as_bytes()?;
         fields.insert(name.to_vec(), value.to_vec());

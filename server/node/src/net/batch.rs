@@ -234,7 +234,7 @@ impl Batch {
         for command in &self.commands[..self.count] {
             let args = command.args.view(input);
             if let Some(spec) = command.lookup.spec.filter(|_| !args.is_empty()) {
-                let words: SmallVec<[&[u8]; 8]> = args.iter().collect();
+                let words: SmallVec<&[u8], 8> = args.iter().collect();
                 let wanted = wanted_elements(spec.id, &words);
                 for key in spec.keys_in(&words) {
                     let Some(number) = instance.shards.served_database_of(key, session.database)

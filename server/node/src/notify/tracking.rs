@@ -100,7 +100,7 @@ impl TrackingClients {
 #[derive(Debug, Default)]
 struct Stripe {
     /// Sorted ids of clients, which may have left.
-    readers: IndexMap<Box<[u8]>, SmallVec<[u64; 2]>>,
+    readers: IndexMap<Box<[u8]>, SmallVec<u64, 2>>,
     /// Total number of these ids.
     items: usize,
 }

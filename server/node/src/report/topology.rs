@@ -309,7 +309,7 @@ fn is_cut_off(server: &Server) -> bool {
     if server.instance.is_writable() {
         return server.instance.gate() == Gate::Shut;
     }
-    let links = server.links().map(|it| it.status().0).unwrap_or_default();
+    let links = server.links().map_or_default(|it| it.status().0);
     !links
         .iter()
         .any(|it| it.kind == LinkKind::Replica && it.state.is_up())

@@ -87,7 +87,7 @@ impl Members {
                 heard_ms: now_ms,
                 down_since_ms: (!is_streaming && !is_primary)
                     .then(|| down_since_ms.unwrap_or(now_ms)),
-                named_by: before.map(|it| it.named_by).unwrap_or_default(),
+                named_by: before.map_or_default(|it| it.named_by),
             };
             self.0.insert(status.instance_id.clone(), known);
         }

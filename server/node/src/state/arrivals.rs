@@ -58,7 +58,7 @@ impl Arrivals {
     pub(crate) fn reason(&self, partition: StoredDatabase) -> String {
         let all = self.by_number.lock();
         let fetch = all.get(&partition);
-        fetch.map(|it| it.reason.clone()).unwrap_or_default()
+        fetch.map_or_default(|it| it.reason.clone())
     }
 }
 

@@ -218,10 +218,7 @@ impl Client {
              rbp={unsent} obl={unsent} oll=0 omem={unsent} tot-mem={} events=r cmd={} user={} redir={} \
              resp={} lib-name={} lib-ver={}{totals}\n",
             self.address.peer,
-            self.address
-                .local
-                .map(|local| local.to_string())
-                .unwrap_or_default(),
+            self.address.local.map_or_default(|local| local.to_string()),
             self.address.descriptor,
             text(&self.name),
             age.as_secs(),

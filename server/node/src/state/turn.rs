@@ -84,7 +84,7 @@ pub struct Timing {
     /// Statistics of each command in this thread.
     pub counts: Arc<CommandCounts>,
     /// Numbers of quick commands whose duration was not measured yet; see [`Turn::measure`].
-    quick: SmallVec<[usize; 16]>,
+    quick: SmallVec<usize, 16>,
     /// Recent average duration of a quick command.
     quick_nanos: u64,
     /// End of the last measured command.
@@ -98,7 +98,7 @@ pub struct Timing {
 /// State of a turn, including the databases whose log has to be written at its end.
 #[derive(Debug)]
 pub struct Turn {
-    pub(crate) touched: SmallVec<[(StoredDatabase, Lsn); 2]>,
+    pub(crate) touched: SmallVec<(StoredDatabase, Lsn), 2>,
     /// Index in `touched` by the low byte of the database. An index that leads to another database is out of date.
     touched_at: [u16; 256],
     /// Replies to blocked clients, sent after the log was written.

@@ -75,6 +75,7 @@ impl Certificates {
         };
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(chain(&self.path("ca.crt")));
+        #[expect(deprecated, reason = "see `tandem_client::tls::provider`")]
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -422,7 +422,10 @@ fn a_collection_that_exceeds_a_record_is_imported() {
     client.ok(&["TANDEM", "IMPORT", "127.0.0.1", &source.port]);
     source.wait_for(&site);
     assert_eq!(client.integer(&["LLEN", "large"]), 70);
-    assert!(client.call(&["LINDEX", "large", "-1"]) == bulk(&("x".repeat(1 << 20) + "70")));
+    assert_eq!(
+        client.call(&["LINDEX", "large", "-1"]),
+        bulk(&("x".repeat(1 << 20) + "70"))
+    );
 }
 
 #[test]
@@ -446,7 +449,7 @@ fn dumps_move_to_tandem_and_back() {
                 b"REPLACE",
             ]);
             assert_eq!(describe(to, key), describe(from, key));
-            std::mem::swap(&mut from, &mut to);
+            (from, to) = (to, from);
         }
     }
 }

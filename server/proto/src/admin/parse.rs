@@ -454,8 +454,8 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
             ShardsCommand::Relay(text(cluster), ShardId(integer(shard)?))
         }
         [verb, cluster, ref words @ ..] if is(verb, "publish") && words.len() % 2 == 0 => {
-            let pairs = words.chunks_exact(2);
-            let messages = pairs.map(|pair| (pair[0].to_vec(), pair[1].to_vec()));
+            let pairs = words.as_chunks().0.iter();
+            let messages = pairs.map(|[channel, payload]| (channel.to_vec(), payload.to_vec()));
             ShardsCommand::Publish(text(cluster), messages.collect())
         }
         _ => return None,

@@ -173,7 +173,7 @@ impl Argument<'_> {
             (Shape::Value(name), _) => (*name).to_owned(),
             (_, Some(token)) => token.to_ascii_lowercase(),
             (Shape::OneOf(parts) | Shape::Block(parts), None) => {
-                parts.first().map(Self::name).unwrap_or_default()
+                parts.first().map_or_default(Self::name)
             }
             (Shape::Token, None) => String::new(),
         }

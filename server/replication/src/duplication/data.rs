@@ -74,7 +74,7 @@ async fn run_locally(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()> {
             .summaries
             .get(&flow.remote)
             .filter(|_| flow.is_outgoing);
-        theirs.map(|one| one.pace).unwrap_or_default()
+        theirs.map_or_default(|one| one.pace)
     };
     let pace = wanted_pace();
     let (near, far) = tokio::io::duplex(if pace == Pace::default() {

@@ -17,6 +17,7 @@ use rustls::{
     SignatureScheme,
 };
 use std::sync::Arc;
+use tandem_client::tls::provider;
 use tandem_link::duplication::Key;
 
 /// Bytes of a PKCS #8 document before the seed of an Ed25519 key (RFC 8410, section 10.3).
@@ -30,7 +31,7 @@ pub(super) fn server_name(key: &Key, dialler: &str) -> String {
 /// Returns the settings with which `own` dials `other`.
 pub(super) fn client(key: &Key, own: &str, other: &str) -> Result<Arc<ClientConfig>, Error> {
     let own = AlwaysResolvesClientRawPublicKeys::new(derive(key, own)?);
-    let config = ClientConfig::builder_with_provider(ring::default_provider().into())
+    let config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Pinned(derive(key, other)?)))
@@ -41,7 +42,7 @@ pub(super) fn client(key: &Key, own: &str, other: &str) -> Result<Arc<ClientConf
 /// Returns the settings with which `own` accepts `other`.
 pub(super) fn server(key: &Key, own: &str, other: &str) -> Result<Arc<ServerConfig>, Error> {
     let own = AlwaysResolvesServerRawPublicKeys::new(derive(key, own)?);
-    let config = ServerConfig::builder_with_provider(ring::default_provider().into())
+    let config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(Arc::new(Pinned(derive(key, other)?)))
         .with_cert_resolver(Arc::new(own));
@@ -89,7 +90,7 @@ macro_rules! verify_signatures {
             key: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            let algorithms = ring::default_provider().signature_verification_algorithms;
+            let algorithms = provider().signature_verification_algorithms;
             verify_tls13_signature_with_raw_key(message, &key[..].into(), signature, &algorithms)
         }
 

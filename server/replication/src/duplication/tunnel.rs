@@ -31,7 +31,7 @@ pub(super) async fn send(
     timeout: Duration,
 ) -> Result<usize> {
     let mut frame = Vec::new();
-    put_frame(&mut frame, &lz4_flex::compress_prepend_size(payload));
+    put_frame(&mut frame, &lz4_flex::block::compress_prepend_size(payload));
     write_bytes(line, &frame, timeout).await?;
     Ok(frame.len())
 }
@@ -52,7 +52,7 @@ pub(super) async fn receive(
     }
     let (size, block) = lz4_flex::block::uncompressed_size(&frame).map_err(anyhow::Error::msg)?;
     ensure!(size <= bytes_max, "a frame of {size} bytes is too large");
-    lz4_flex::decompress(block, size).map_err(anyhow::Error::msg)
+    lz4_flex::block::decompress(block, size).map_err(anyhow::Error::msg)
 }
 
 /// Relays between a session and the connection until either ends. Only a failure of the connection is an error.

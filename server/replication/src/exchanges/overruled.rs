@@ -78,7 +78,7 @@ pub(crate) async fn request(
         drop(outgoing.send(frame_of(&wanted)));
     }
     if exchange != Exchange::Both {
-        return std::future::pending().await;
+        std::future::pending::<()>().await;
     }
     offered.notified().await;
     send_entries(shared, |frame| outgoing.send(frame).is_ok()).await

@@ -265,7 +265,7 @@ impl Applier {
         let gave_up = |switched: &Switched| switched.mode == FullMode::Overwrite;
         let has_begun_again = progress.switched.iter().any(gave_up);
         let changed = progress.switched.iter().map(|one| one.database);
-        let changed: SmallVec<[StoredDatabase; 2]> = changed.chain(appended).collect();
+        let changed: SmallVec<StoredDatabase, 2> = changed.chain(appended).collect();
         if !progress.switched.is_empty() && !session.is_resyncing() {
             *self.upstream.requested_resync.lock() = None;
         }

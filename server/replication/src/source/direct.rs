@@ -68,8 +68,8 @@ impl DirectLinks {
     ///
     /// The links are not among those events, so that an ack wakes only the threads that wait for one.
     pub fn wait(&mut self, events: BorrowedFd<'_>, timeout: Duration) -> io::Result<bool> {
-        let mut indexes = SmallVec::<[usize; 8]>::new();
-        let mut polled = SmallVec::<[PollFd<'_>; 8]>::new();
+        let mut indexes = SmallVec::<usize, 8>::new();
+        let mut polled = SmallVec::<PollFd<'_>, 8>::new();
         polled.push(PollFd::from_borrowed_fd(events, PollFlags::IN));
         for (index, link) in self.links.iter().enumerate() {
             if link.is_lent() {

@@ -207,8 +207,7 @@ impl Audits {
         let all = self.all.lock();
         all.receivers
             .get(instance_id)
-            .map(Progress::status)
-            .unwrap_or_default()
+            .map_or_default(Progress::status)
     }
 
     pub(crate) fn update(&self, instance_id: &InstanceId, mut progress: Progress) {

@@ -44,8 +44,8 @@ fn with_words<T>(
     work: impl FnOnce(&[&[u8]]) -> T,
 ) -> std::result::Result<T, &'static str> {
     // The texts of the numbers, each with its end and its place among the words.
-    let (mut digits, mut numbers) = (call.state().digits.take(), SmallVec::<[_; 8]>::new());
-    let mut words = SmallVec::<[&[u8]; 16]>::with_capacity(call.count());
+    let (mut digits, mut numbers) = (call.state().digits.take(), SmallVec::<_, 8>::new());
+    let mut words = SmallVec::<&[u8], 16>::with_capacity(call.count());
     let mut bytes = 0;
     digits.clear();
     for value in call.arguments() {

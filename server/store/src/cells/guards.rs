@@ -11,7 +11,7 @@ use tandem_merge::Origins;
 /// The locks of the stripes that a command or record touches, taken in order.
 #[derive(Debug, Default)]
 pub(crate) struct Guards<'c> {
-    pub(super) list: SmallVec<[(usize, MutexGuard<'c, Stripe>); 2]>,
+    pub(super) list: SmallVec<(usize, MutexGuard<'c, Stripe>), 2>,
     /// The sorted keys that may survive a flush, if a survey has found them in advance.
     pub(crate) surveyed: Option<Box<[Vec<u8>]>>,
     /// The stub of the only key, if its string was not read.

@@ -105,7 +105,7 @@ impl Cells {
                 prefetch_address(address);
             }
         }
-        let mut objects: SmallVec<[_; 16]> = SmallVec::new();
+        let mut objects: SmallVec<_, 16> = SmallVec::new();
         let mut at = 0;
         for same in keys.chunk_by(|one, other| one.0 == other.0) {
             let (hash, cells) = (same[0].0, cells(at));

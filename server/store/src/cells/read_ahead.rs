@@ -10,7 +10,7 @@ use super::{Cells, is_replacement};
 use crate::direct::{DirectReader, await_on_threads};
 use crate::hash::{hash_key, slice_of, stripe_of};
 use crate::tree::{Lookup, ReadScope, RowKey};
-use smallvec::{SmallVec, smallvec};
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_merge::{
@@ -211,13 +211,13 @@ impl ReadAhead<'_> {
 }
 
 /// Returns the elements of a collection that applying an effect has to read.
-pub(super) fn wanted_by<'e>(effect: &Effect<'e>) -> SmallVec<[Wanted<'e>; 2]> {
+pub(super) fn wanted_by<'e>(effect: &Effect<'e>) -> SmallVec<Wanted<'e>, 2> {
     match *effect {
         Effect::Put {
             cell: CellId::Element(Kind::Zset, name),
             value,
             ..
-        } => smallvec![Wanted::Ranked(name), Wanted::Scored(score(value), name)],
+        } => SmallVec::from([Wanted::Ranked(name), Wanted::Scored(score(value), name)]),
         Effect::Put {
             cell: CellId::Element(kind, name),
             ..
@@ -230,7 +230,7 @@ pub(super) fn wanted_by<'e>(effect: &Effect<'e>) -> SmallVec<[Wanted<'e>; 2]> {
             kind,
             element: name,
             ..
-        } if kind != Kind::String => smallvec![Wanted::Ranked(name)],
+        } if kind != Kind::String => SmallVec::from([Wanted::Ranked(name)]),
         _ => SmallVec::new(),
     }
 }

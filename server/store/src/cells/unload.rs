@@ -61,7 +61,7 @@ impl Cells {
         });
         // Objects take their cached pages with them. Other threads may have cached some meanwhile.
         let mut gained = before.saturating_sub(stripe.bytes + tree.pages().held_bytes());
-        let mut paged: SmallVec<[u64; 4]> = stripe.paged_in(slice).collect();
+        let mut paged: SmallVec<u64, 4> = stripe.paged_in(slice).collect();
         paged.retain(|hash| stripe.keep_paged(*hash));
         // A search of many small collections is not worth a few leaves.
         if paged.len() > 1 && tree.pages().held_bytes() < stripe.bytes {

@@ -282,7 +282,7 @@ pub(crate) fn lock_effects<'c>(
     effects: &[u8],
 ) -> Result<(Guards<'c>, Awaited), StoreError> {
     let mut reader = EffectReader::new(effects);
-    let mut keys: smallvec::SmallVec<[&[u8]; 4]> = smallvec::SmallVec::new();
+    let mut keys: smallvec::SmallVec<&[u8], 4> = smallvec::SmallVec::new();
     let mut whole = false;
     let mut awaited = Awaited::default();
     let mut only_replaces = true;

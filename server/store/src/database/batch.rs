@@ -54,7 +54,7 @@ pub struct Batch<'b> {
 struct Plan<'r> {
     header: RecordHeader,
     effects: &'r [u8],
-    parts: SmallVec<[Part<'r>; 1]>,
+    parts: SmallVec<Part<'r>, 1>,
     awaited: Awaited,
     only_replaces: bool,
     /// Number of effects, of which those on long keys count several times.

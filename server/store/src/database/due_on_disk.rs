@@ -10,7 +10,7 @@ use crate::error::StoreError;
 use crate::hash::{STRIPES, hash_key, slice_of, stripe_of};
 use crate::passes::{LanePasses, Passes};
 use crate::tree::{IndexRow, ReadScope, Tree};
-use smallvec::smallvec;
+use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -194,7 +194,7 @@ fn read(
             key: key.clone(),
             end,
             created: 0,
-            by: smallvec![dot],
+            by: SmallVec::from([dot]),
             is_only_here: false,
             is_shown: false,
             is_unread: true,

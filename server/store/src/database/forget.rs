@@ -32,7 +32,7 @@ pub struct Ended {
     /// The time of its creation; 0 if it is [unread](Self::is_unread).
     pub created: Stamp,
     /// The records that set the expiry.
-    pub by: SmallVec<[Dot; 2]>,
+    pub by: SmallVec<Dot, 2>,
     /// Whether the key was never sent to another group.
     pub is_only_here: bool,
     /// Whether the key is visible again, because a master that did not know of the expiry wrote to it afterwards.
@@ -170,7 +170,7 @@ impl Database {
     /// [`recall`](Self::recall).
     pub fn look(&self, at: usize, now: Stamp) -> Found {
         let mut found = Found::default();
-        let mut ahead: SmallVec<[(Stamp, u64); 8]> = SmallVec::new();
+        let mut ahead: SmallVec<(Stamp, u64), 8> = SmallVec::new();
         let mut stripe = self.cells.lock_stripe(at);
         let mut left = CHECKED_MAX;
         for slice in slices_in(stripe.scheduled()) {

@@ -61,7 +61,7 @@ impl<'d> Locked<'d> {
     {
         let result = ReadScope::run(|scope| {
             let views = locks.clone().map(|locked| LockedView { locked, scope });
-            read(&views.collect::<SmallVec<[_; 2]>>())
+            read(&views.collect::<SmallVec<_, 2>>())
         });
         for locked in locks {
             locked.cold.check()?;

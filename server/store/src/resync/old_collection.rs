@@ -54,7 +54,7 @@ impl OldCollection {
         wanted: Option<&Object>,
         origins: &Origins,
     ) -> Result<bool, StoreError> {
-        let wanted = wanted.map(state_of).unwrap_or_default();
+        let wanted = wanted.map_or_default(state_of);
         let (part, end) = self.part(range, SIZE_FACTOR * wanted.len(), origins)?;
         Ok(end.as_ref() == range.1 && state_of(&part) == wanted)
     }

@@ -59,7 +59,7 @@ pub(crate) struct Revision<'r> {
 impl<'r> Revision<'r> {
     /// Compares collections below `large_bytes` with their successors, if that is given.
     pub(crate) fn new(tree: &'r Tree, roots: &'r mut OldRoots, large_bytes: Option<usize>) -> Self {
-        let version = tree.files().map(Files::version).unwrap_or_default();
+        let version = tree.files().map_or_default(Files::version);
         Self {
             tree,
             old: None,

@@ -144,8 +144,8 @@ impl Directory {
 
 /// Returns the tables of some runs that may have a key. Each stage of a lookup is done for all runs before the next one,
 /// so that their cache misses overlap.
-fn tables_at<'d>(runs: &'d [Directory], needle: &Needle<'_>) -> SmallVec<[&'d Guide; PROBES_MAX]> {
-    let mut tables = SmallVec::<[&Guide; PROBES_MAX]>::new();
+fn tables_at<'d>(runs: &'d [Directory], needle: &Needle<'_>) -> SmallVec<&'d Guide, PROBES_MAX> {
+    let mut tables = SmallVec::<&Guide, PROBES_MAX>::new();
     for table in runs.iter().filter_map(|run| run.table_at(needle)) {
         table.prefetch_layout();
         tables.push(table);
@@ -160,7 +160,7 @@ fn probes<'p>(
     tables: &[&'p Guide],
     needle: &'p Needle<'p>,
     hash: u64,
-) -> SmallVec<[Probe<'p>; PROBES_MAX]> {
+) -> SmallVec<Probe<'p>, PROBES_MAX> {
     tables
         .iter()
         .map(|table| table.probe(needle, hash))

@@ -99,7 +99,7 @@ impl<'a> Host<'a> {
                 "use different names for --as and --to",
             ));
         }
-        let mut keys = known.map(|known| known.keys.clone()).unwrap_or_default();
+        let mut keys = known.map_or_default(|known| known.keys.clone());
         if keys.is_empty() || self.options.renew {
             let mut random = [0; 32];
             getrandom::fill(&mut random)

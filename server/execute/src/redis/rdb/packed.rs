@@ -162,7 +162,7 @@ impl<'a> Packed<'a> {
 
 /// Returns the size of the trailer that repeats the length of a listpack element, with seven bits in a byte.
 fn trailer_bytes(length: usize) -> usize {
-    (usize::BITS - length.leading_zeros()).div_ceil(7) as usize
+    length.bit_width().div_ceil(7) as usize
 }
 
 /// Writes a listpack.

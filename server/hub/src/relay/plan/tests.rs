@@ -286,7 +286,7 @@ fn a_copy_is_continued_from_any_step() {
         let found = status(server_id, role, 1, members);
         let (member, status) = round.members.get_mut(&ServerId(2)).unwrap();
         member.promotes = Some(ServerId(1));
-        *status = Some(found.clone()).filter(|_| server_id == 2);
+        *status = (server_id == 2).then_some(found.clone());
         round
             .copies
             .extend((server_id == 1).then_some((ServerId(2), found)));

@@ -58,7 +58,7 @@ impl Reason {
                 "{}: {transfer}; {} bytes received{}",
                 resync_of(*count),
                 transfer.received_bytes,
-                delay.map(|it| format!("; {it}")).unwrap_or_default()
+                delay.map_or_default(|it| format!("; {it}"))
             ),
             (Self::Resyncing(..), None) => String::new(),
         }

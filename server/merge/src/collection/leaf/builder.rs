@@ -68,8 +68,9 @@ impl LeafBuilder {
             bytes[0] = if is_keyed { KEYED } else { 0 } | if is_wide { WIDE } else { 0 };
             bytes[1] = count_byte(count);
             set_written(bytes, 2, self.base.take().unwrap_or(UNWRITTEN));
-            for (to, (key, _)) in bytes[HEAD..ends].chunks_exact_mut(8).zip(&self.rows) {
-                to.copy_from_slice(&key.to_le_bytes());
+            let (keys, _) = bytes[HEAD..ends].as_chunks_mut();
+            for (to, (key, _)) in keys.iter_mut().zip(&self.rows) {
+                *to = key.to_le_bytes();
             }
             for (to, (_, end)) in bytes[ends..first].chunks_exact_mut(width).zip(&self.rows) {
                 set_end(to, *end);

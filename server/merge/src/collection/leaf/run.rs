@@ -14,7 +14,7 @@ pub(crate) struct Run<'l, 'v> {
     leaf: Leaf<'l>,
     side: Side,
     /// Positions and values, from the innermost to the outermost.
-    pushed: SmallVec<[(Vec<u8>, &'v [u8]); 16]>,
+    pushed: SmallVec<(Vec<u8>, &'v [u8]), 16>,
     /// Upper bound for the size of the leaf with them.
     bytes: usize,
 }

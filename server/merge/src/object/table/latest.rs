@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 
 /// For each origin that has written an element, an upper bound of its dots in the collection.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Latest(SmallVec<[Dot; 2]>);
+pub(super) struct Latest(SmallVec<Dot, 2>);
 
 impl Latest {
     /// Finds the latest writes by visiting all elements. Meant for collections of about one leaf.

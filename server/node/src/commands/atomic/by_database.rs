@@ -5,7 +5,7 @@ use tandem_proto::StoredDatabase;
 
 /// Values in the order of their databases.
 #[derive(Debug)]
-pub(super) struct ByDatabase<V>(SmallVec<[(StoredDatabase, V); 1]>);
+pub(super) struct ByDatabase<V>(SmallVec<(StoredDatabase, V), 1>);
 
 impl<V> Default for ByDatabase<V> {
     fn default() -> Self {

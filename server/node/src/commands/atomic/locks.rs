@@ -14,7 +14,7 @@ use tandem_proto::command::{CommandId, Mode};
 #[derive(Debug, Default)]
 pub(super) struct Need<'k> {
     /// Sorted and distinct after [`Needs::sort`], unless the whole database is locked.
-    pub(super) keys: SmallVec<[&'k [u8]; 4]>,
+    pub(super) keys: SmallVec<&'k [u8], 4>,
     /// Whether the whole database is locked.
     pub(super) whole: bool,
     /// Whether the database is flushed, which requires knowing the contributors of its counters.

@@ -50,7 +50,7 @@ impl KeyState {
 /// State of the keys and fields that a command names, in order.
 #[derive(Debug)]
 pub struct KeyStates {
-    pub(super) keys: SmallVec<[KeyState; 2]>,
+    pub(super) keys: SmallVec<KeyState, 2>,
     /// Empty unless a channel names fields.
     pub(super) fields: Vec<FieldState>,
 }

@@ -23,7 +23,7 @@ fn repl_state(state: Option<LinkState>) -> u8 {
 pub(super) fn about(server: &Server, out: &mut String) {
     let meta = server.instance.meta();
     let links = server.links();
-    let dialled = links.map(|links| links.status().0).unwrap_or_default();
+    let dialled = links.map_or_default(|links| links.status().0);
     let link = dialled.iter().find(|one| one.kind == LinkKind::Peer);
     let state = repl_state(link.map(|link| link.state));
     let peer = meta.peers.first();

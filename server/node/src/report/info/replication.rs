@@ -32,10 +32,7 @@ fn base_offset(server: &Server) -> u64 {
 
 pub(super) fn about(server: &Server, out: &mut String) {
     let meta = server.instance.meta();
-    let (dialled, receivers) = server
-        .links()
-        .map(|links| links.status())
-        .unwrap_or_default();
+    let (dialled, receivers) = server.links().map_or_default(|links| links.status());
     let held = offset(server);
     line(out, "# Replication");
     if meta.role == StoredRole::Writer {
@@ -145,7 +142,7 @@ fn about_receivers(server: &Server, receivers: &[ReceiverStatus], held: u64, out
     }
     if let Some(quorum) = server.instance.quorum_status() {
         field(out, "quorum_term", quorum.promised);
-        let mode = quorum.charter.map(|it| it.mode).unwrap_or_default();
+        let mode = quorum.charter.map_or_default(|it| it.mode);
         field(out, "quorum_elections", mode);
         if let Some(obstacle) = quorum.obstacle {
             field(out, "quorum_obstacle", obstacle);

@@ -42,7 +42,7 @@ pub(super) fn about(server: &Server, out: &mut String) {
 
 /// Writes the results of the comparisons with all linked receivers.
 fn about_audits(server: &Server, out: &mut String) {
-    let receivers = server.links().map(|it| it.status().1).unwrap_or_default();
+    let receivers = server.links().map_or_default(|it| it.status().1);
     let audits = || receivers.iter().filter_map(|it| it.audit.as_ref());
     let equal_at_ms = audits().map(|it| it.equal_at_ms.unwrap_or(0)).min();
     field(out, "audit_equal_time", equal_at_ms.unwrap_or(0) / 1_000);

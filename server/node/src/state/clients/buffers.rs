@@ -35,7 +35,7 @@ impl Buffers {
     pub(crate) fn count(&self, counted: &AtomicUsize, bytes: usize) -> bool {
         let bytes = bytes / STEP_BYTES * STEP_BYTES;
         let replace = |old| (old != bytes && old != EVICTED).then_some(bytes);
-        let Ok(old) = counted.fetch_update(Relaxed, Relaxed, replace) else {
+        let Ok(old) = counted.try_update(Relaxed, Relaxed, replace) else {
             return false;
         };
         self.total_bytes.fetch_add(bytes.wrapping_sub(old), Relaxed);

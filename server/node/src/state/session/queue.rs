@@ -11,7 +11,7 @@ const USUAL_BYTES: usize = 512;
 #[derive(Debug, Default)]
 pub struct Queue {
     /// Each command, with the number of its words.
-    commands: SmallVec<[(&'static CommandSpec, usize); 4]>,
+    commands: SmallVec<(&'static CommandSpec, usize), 4>,
     /// All words, each after its length.
     words: Vec<u8>,
 }

@@ -20,7 +20,7 @@ fn node(name: &str, site: Option<&Site>, health: Health) -> Node {
     };
     Node {
         name: name.into(),
-        instance_id: site.map(|it| it.status().instance_id).unwrap_or_default(),
+        instance_id: site.map_or_default(|it| it.status().instance_id),
         contacts: Contacts {
             internal: Some(contact("internal")),
             external: Some(contact("external")),

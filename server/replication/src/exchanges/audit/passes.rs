@@ -25,7 +25,7 @@ const TICK_MS: u64 = 1_000;
 /// Runs until the link ends and drops it.
 pub(crate) async fn run(shared: &Shared, downstream: &Downstream, welcome: &Welcome) -> Infallible {
     if !downstream.is_audited {
-        return std::future::pending().await;
+        std::future::pending::<()>().await;
     }
     let instance_id = &downstream.receiver.instance_id;
     let mut progress = shared.audits.progress(instance_id);

@@ -22,7 +22,7 @@ struct FailingFile {
 }
 
 fn spend(left: &AtomicUsize) -> io::Result<()> {
-    left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+    left.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
         left.checked_sub(1)
     })
     .map(|_| ())

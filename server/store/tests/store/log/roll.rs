@@ -146,6 +146,6 @@ fn segments_roll_while_other_threads_sync() {
     subject.disk.crash(Crash::Power, &mut |_| 0);
     let (found, recovered) = read_back(&subject.disk, Lsn::ZERO).unwrap();
     assert_eq!(found.len(), subject.appended.len());
-    assert!(found == subject.appended);
+    assert_eq!(found, subject.appended);
     assert_eq!((recovered.corruptions.len(), recovered.torn_bytes), (0, 0));
 }
