@@ -48,6 +48,7 @@ pub use apply::{Applied, OriginMap};
 pub(crate) use apply::{is_at_writer_state, lock_effects};
 pub use batch::Batch;
 pub use begin::Repair;
+pub(crate) use begin::is_half_created;
 pub use detached::{DetachedKeys, KeyVersion};
 pub use due_on_disk::Garbage;
 pub use forget::{Dropped, Ended, Found};

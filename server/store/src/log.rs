@@ -23,8 +23,8 @@ mod writer;
 
 pub use format::{BLOCK_BYTES, Class, Damage, Entry};
 pub use frame::{Frame, LogOptions, Tail};
-pub(crate) use heads::SET_ASIDE_EXTENSION;
 pub use heads::{Known, has_segments};
+pub(crate) use heads::{SET_ASIDE_EXTENSION, has_content};
 pub use reader::{LogReader, ReadError};
 pub use recent::RecentBudget;
 pub use recover::{Corruption, Recovered, scan};

@@ -216,6 +216,44 @@ fn a_start_without_a_free_byte_names_the_remedy_and_one_more_megabyte_is_enough(
 
 #[test]
 #[ignore = "needs a mount namespace"]
+fn a_start_without_a_free_byte_leaves_half_created_databases_for_later() -> Result<()> {
+    let _story = Story::begin();
+    let mut server = Server::start(&[])?;
+    let instance = server.instance();
+    let before = Load::new("before", 0..100);
+    before.write(instance, 2)?;
+    let run_in = |number: u32, command: &redis::Cmd| -> Result<()> {
+        let mut connection = instance.connect()?;
+        redis::cmd("SELECT").arg(number).exec(&mut connection)?;
+        Ok(command.exec(&mut connection)?)
+    };
+    for number in 1..=3 {
+        run_in(number, &redis::Cmd::get("key"))?;
+    }
+    server.kill();
+    // A database gets its tree, its manifest, its log and its sync point, in this order.
+    let data = server.data();
+    for file in ["db1/MANIFEST", "db1/SYNCED", "db2/SYNCED", "db3/SYNCED"] {
+        std::fs::remove_file(data.join(file))?;
+    }
+    std::fs::remove_dir_all(data.join("db1/log"))?;
+    std::fs::remove_dir_all(data.join("db2/log"))?;
+    std::fs::write(data.join("db3/log/log.0000000001"), [])?;
+    on_full_disk(&mut server)?;
+    server.start_again()?;
+
+    before.check(instance, &[])?;
+    std::fs::remove_file(ballast(&server))?;
+    for number in 1..=3 {
+        wait_for("a write to the completed database", TIMEOUT, || {
+            run_in(number, &redis::Cmd::set("key", 1)).map(Some)
+        })?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
 fn voters_without_a_free_byte_name_the_remedy_at_once_and_elect_after_it() -> Result<()> {
     let _story = Story::begin();
     let mut voters = Server::voters(&[], Server::start_on)?;

@@ -12,11 +12,12 @@ use super::earlier;
 use crate::counts::Counts;
 use crate::disk::Disk;
 use crate::error::StoreError;
-use crate::log::has_segments;
+use crate::log::{has_content, has_segments};
 use crate::lsn::Lsn;
 use crate::manifest::{Format, Manifest};
 use crate::sync_point::SyncPoint;
 use crate::tree::{Engine, Tree, TreeError};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::{Dot, History};
@@ -172,6 +173,20 @@ fn is_fresh(disk: &dyn Disk, directory: &Path, point: &SyncPoint) -> Result<bool
     let segments = has_segments(disk, &directory.join("log"));
     let segments = segments.map_err(StoreError::io("list the log"))?;
     Ok(!segments && *point == SyncPoint::default())
+}
+
+/// Whether the creation of a database was interrupted before its log began, so that it has never had data.
+pub(crate) fn is_half_created(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
+    let is_manifest_initial = match Manifest::load(disk, directory)? {
+        Ok(Some((manifest, _))) => {
+            manifest.replay_from == Lsn::ZERO && manifest.history.origins.is_empty()
+        }
+        Ok(None) => true,
+        Err(_) => false,
+    };
+    Ok(is_manifest_initial
+        && SyncPoint::load(disk, directory)? == SyncPoint::default()
+        && !has_content(disk, &directory.join("log"))?)
 }
 
 /// Creates an empty tree, on which the log is replayed from `from` on.

@@ -80,6 +80,16 @@ pub fn has_segments(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
     Ok(listed.iter().any(|path| number_of(path).is_some()))
 }
 
+/// Whether any segment file of a directory has content, valid or not.
+pub(crate) fn has_content(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
+    for path in disk.list(directory)? {
+        if number_of(&path).is_some() && !disk.open(&path)?.is_empty()? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
 /// Reads the heads of the log's segments. A segment with an incomplete head was started just before a crash, and is
 /// removed with all later ones unless they were durable. If they were, an empty segment counts as missing. Segments
 /// before a gap that replay does not need are leftovers of a purge, and are removed too.
