@@ -50,12 +50,16 @@ unsafe extern "C" {
 
 /// `mi_option_purge_delay`: milliseconds until unused memory is returned to the system.
 const PURGE_DELAY: (std::ffi::c_int, std::ffi::c_long) = (15, 10);
+/// `mi_option_allow_thp`: huge pages are allowed, but may be split to return memory.
+const HUGE_PAGES: (std::ffi::c_int, std::ffi::c_long) = (43, 1);
 
 /// Keeps the resident memory close to what is in use. Must be called first.
 pub(crate) fn configure() {
     // A burst of large values frees megabytes in each 10 ms. With the default of one second, and even with a tenth of
     // it, a server exceeds its memory budget.
     mi_option_set(PURGE_DELAY.0, PURGE_DELAY.1);
+    // By default, only whole ranges of 2 MiB are returned, even if the process has no huge pages.
+    mi_option_set(HUGE_PAGES.0, HUGE_PAGES.1);
     // Even the parsing of the arguments would make a huge page resident. A server enables them again if it is
     // configured so. A failure only costs memory.
     rustix::thread::disable_transparent_huge_pages(true).ok();
