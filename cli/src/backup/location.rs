@@ -87,7 +87,10 @@ impl Location {
                 Store::bucket(client, plain, path, retry)
             }
             "gs" => {
-                let builder = GoogleCloudStorageBuilder::from_env().with_client_options(options);
+                // Batches go to another API, which a proxy or an emulator may lack.
+                let builder = GoogleCloudStorageBuilder::from_env()
+                    .with_client_options(options)
+                    .with_disable_bulk_delete(true);
                 let builder =
                     configure(builder, "GOOGLE_", GoogleCloudStorageBuilder::with_config)?;
                 let client = builder.with_retry(quick).with_bucket_name(bucket).build()?;
