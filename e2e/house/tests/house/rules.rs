@@ -212,6 +212,7 @@ const PURE_MAY_USE: &[&str] = &[
     "hashbrown",
     "hmac",
     "crc",
+    "data-encoding",
     "indexmap",
     "itoa",
     "regex",
