@@ -1,5 +1,12 @@
 //! Turns the bytes of a key or value into text that is safe for a terminal and hides nothing from its reader.
 
+use icu_properties::props::{
+    BinaryProperty as _, DefaultIgnorableCodePoint, EnumeratedProperty as _, GeneralCategory,
+    GeneralCategoryGroup, GraphemeExtend,
+};
+
+const EMPTY_BRAILLE_PATTERN: char = '\u{2800}';
+
 /// Returns the visible characters of UTF-8 as they are, and all other bytes as escapes. `redis-cli` reads the result
 /// back between double quotes.
 pub(super) fn escape(bytes: &[u8]) -> String {
@@ -30,24 +37,15 @@ fn is_visible(character: char, follows_letter: bool) -> bool {
     if character.is_ascii() || is_blank(character) {
         return false;
     }
-    // The standard library escapes controls, format characters, separators and unassigned code points. In a string, it
-    // escapes a combining mark only at the beginning.
-    if follows_letter {
-        format!("a{character}").escape_debug().count() == 2
-    } else {
-        character.escape_debug().len() == 1
-    }
+    follows_letter || !GraphemeExtend::for_char(character)
 }
 
-/// Whether a letter, mark or symbol is drawn as nothing: fillers, variation selectors and the empty Braille pattern.
+/// Whether a character is drawn as nothing or as a space, or has no agreed shape.
 fn is_blank(character: char) -> bool {
-    let code = u32::from(character);
-    let is_filler = matches!(
-        code,
-        0x34f | 0x115f | 0x1160 | 0x17b4 | 0x17b5 | 0x3164 | 0xffa0
-    );
-    let is_selector = matches!(code, 0x180b..=0x180f | 0xfe00..=0xfe0f | 0xe_0100..=0xe_01ef);
-    is_filler || is_selector || code == 0x2800
+    let shapeless = GeneralCategoryGroup::Other.union(GeneralCategoryGroup::Separator);
+    shapeless.contains(GeneralCategory::for_char(character))
+        || DefaultIgnorableCodePoint::for_char(character)
+        || character == EMPTY_BRAILLE_PATTERN
 }
 
 #[cfg(test)]
