@@ -70,6 +70,13 @@ pub enum StoreError {
         /// The file, and what is wrong with it.
         damage: String,
     },
+    /// Nothing says which records the tables contain, so no other instance can complete them.
+    #[error(
+        "`{}` held a database, and only its tables are left; restore it from a backup. To go on without it, \
+         move that directory away",
+        .0.display()
+    )]
+    OnlyTables(std::path::PathBuf),
     /// A full resync was refused or could not continue.
     #[error(transparent)]
     Resync(#[from] ResyncError),

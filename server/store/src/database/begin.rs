@@ -9,6 +9,7 @@
 //! Until the holes are filled, the lost tree may be the last copy. Its manifest is kept, and each start tries it again.
 
 use super::earlier;
+use super::open::tree_numbers;
 use crate::counts::Counts;
 use crate::disk::Disk;
 use crate::error::StoreError;
@@ -17,6 +18,7 @@ use crate::lsn::Lsn;
 use crate::manifest::{Format, Manifest};
 use crate::sync_point::SyncPoint;
 use crate::tree::{Engine, Tree, TreeError};
+use lsm_tree::file::TABLES_FOLDER;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -84,13 +86,20 @@ pub(super) fn begin(
                 error.describe()
             }
         },
-        Ok(None) if is_fresh(disk, directory, point)? => {
-            let start = empty("tree-1".to_owned(), Lsn::ZERO, engine, directory, None)?;
-            // From now on, a missing manifest means that it was lost.
-            start.manifest.store(disk, directory)?;
-            return Ok(start);
+        Ok(None) => {
+            let has_log = has_log(disk, directory, point)?;
+            let has_tables = has_tables(disk, directory).map_err(StoreError::io("list tables"))?;
+            if !has_log && !has_tables {
+                let start = empty("tree-1".to_owned(), Lsn::ZERO, engine, directory, None)?;
+                // From now on, a missing manifest means that it was lost.
+                start.manifest.store(disk, directory)?;
+                return Ok(start);
+            }
+            if !has_log && repair != Repair::GiveUp {
+                return Err(StoreError::OnlyTables(directory.to_path_buf()));
+            }
+            format!("`{}` is missing", Manifest::path(directory).display())
         }
-        Ok(None) => format!("`{}` is missing", Manifest::path(directory).display()),
         Err(damage) => damage,
     };
     let path = directory.join(FORMER_MANIFEST);
@@ -168,11 +177,21 @@ fn resume(
     })
 }
 
-/// Whether the database is new. The manifest is written first, so a log or sync point without it means damage.
-fn is_fresh(disk: &dyn Disk, directory: &Path, point: &SyncPoint) -> Result<bool, StoreError> {
+/// Whether there is a log or a sync point. Both are written after the first manifest.
+fn has_log(disk: &dyn Disk, directory: &Path, point: &SyncPoint) -> Result<bool, StoreError> {
     let segments = has_segments(disk, &directory.join("log"));
     let segments = segments.map_err(StoreError::io("list the log"))?;
-    Ok(!segments && *point == SyncPoint::default())
+    Ok(segments || *point != SyncPoint::default())
+}
+
+/// Whether any tree of a database has a table.
+fn has_tables(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
+    for (_, tree) in tree_numbers(disk.list(directory)?) {
+        if !disk.list(&tree.join(TABLES_FOLDER))?.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Whether the creation of a database was interrupted before its log began, so that it has never had data.
@@ -186,7 +205,8 @@ pub(crate) fn is_half_created(disk: &dyn Disk, directory: &Path) -> io::Result<b
     };
     Ok(is_manifest_initial
         && SyncPoint::load(disk, directory)? == SyncPoint::default()
-        && !has_content(disk, &directory.join("log"))?)
+        && !has_content(disk, &directory.join("log"))?
+        && !has_tables(disk, directory)?)
 }
 
 /// Creates an empty tree, on which the log is replayed from `from` on.

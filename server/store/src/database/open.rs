@@ -282,7 +282,7 @@ fn add_hole(vv: &mut VersionVector, origin: OriginIndex, first: u64, last: u64) 
     }
 }
 
-fn tree_numbers(listed: Vec<PathBuf>) -> Vec<(u64, PathBuf)> {
+pub(super) fn tree_numbers(listed: Vec<PathBuf>) -> Vec<(u64, PathBuf)> {
     let number = |path: &Path| {
         path.file_name()?
             .to_str()?

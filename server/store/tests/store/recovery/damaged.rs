@@ -115,6 +115,24 @@ fn each_damage(path: &Path, mut then: impl FnMut(&str)) {
 }
 
 #[test]
+fn tables_that_are_left_alone_are_not_taken_for_a_new_database() {
+    let (directory, _) = filled(true);
+    let path = directory.path();
+    let tables = files(path).pop().unwrap();
+    fs::remove_file(path.join("MANIFEST")).unwrap();
+    fs::remove_file(path.join("SYNCED")).unwrap();
+    fs::remove_dir_all(path.join("log")).unwrap();
+    for repair in [Repair::Refuse, Repair::Fill] {
+        let refused = open(path, repair).map(drop).unwrap_err().to_string();
+        assert!(refused.contains("only its tables"), "{refused}");
+        assert!(tables.exists());
+    }
+    let (database, report) = open(path, Repair::GiveUp).unwrap();
+    assert!(report.damage.is_some());
+    assert_eq!(digest(&database).1, 0);
+}
+
+#[test]
 fn a_refused_start_names_the_damaged_file_and_loses_nothing() {
     let (directory, digest_before) = filled(true);
     for path in files(directory.path()) {
