@@ -14,7 +14,7 @@ use tandem_config::{BootRole, Config};
 use tandem_link::quorum::StandingFile;
 use tandem_proto::StoredDatabase;
 use tandem_store::SYSTEM;
-use tandem_store::database::{OpenReport, Repair};
+use tandem_store::database::{OpenReport, Repair, is_blank};
 use tandem_store::disk::Disk;
 use tandem_store::log::{Corruption, Damage};
 
@@ -22,7 +22,7 @@ use tandem_store::log::{Corruption, Damage};
 pub struct Inspection {
     /// How to handle damage.
     pub repair: Repair,
-    /// Databases whose files are all missing.
+    /// Databases of whose data no file is left.
     pub lost: Vec<StoredDatabase>,
 }
 
@@ -82,7 +82,8 @@ pub fn inspect(
     let mut lost = Vec::new();
     for number in known {
         let database = database_directory(directory, number);
-        if !disk.list(&database)?.is_empty() {
+        // It was listed after its log had begun.
+        if !is_blank(disk, &database)? {
             continue;
         }
         anyhow::ensure!(
@@ -91,7 +92,7 @@ pub fn inspect(
              it, start once with `--accept-damaged-data yes`",
             database.display()
         );
-        tracing::error!(database = number.0, "all files of a database are missing");
+        tracing::error!(database = number.0, "the files of a database are missing");
         lost.push(number);
     }
     Ok(Inspection { repair, lost })

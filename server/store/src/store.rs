@@ -1,7 +1,7 @@
 //! All databases of one instance. Existing ones are opened at startup, others on first use.
 
 use crate::conflicts::ConflictJournal;
-use crate::database::{Database, OpenReport, Options, Receipt, is_half_created};
+use crate::database::{Database, OpenReport, Options, Receipt, is_blank};
 use crate::disk::{Disk, Space};
 use crate::earlier::{EarlierReceiver, EarlierReceivers, Packing};
 use crate::error::StoreError;
@@ -98,7 +98,7 @@ impl Store {
             if there.is_empty() {
                 continue;
             }
-            let is_unused = || is_half_created(&*store.disk, &directory).is_ok_and(|is| is);
+            let is_unused = || is_blank(&*store.disk, &directory).is_ok_and(|is| is);
             let (database, what) = match store.open_one(number) {
                 // Its first use completes it, as it would create a missing one.
                 Err(error) if error.is_out_of_space() && is_unused() => continue,

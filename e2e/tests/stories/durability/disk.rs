@@ -227,12 +227,15 @@ fn a_start_without_a_free_byte_leaves_half_created_databases_for_later() -> Resu
         redis::cmd("SELECT").arg(number).exec(&mut connection)?;
         Ok(command.exec(&mut connection)?)
     };
-    for number in 1..=3 {
-        run_in(number, &redis::Cmd::get("key"))?;
-    }
+    run_in(4, &redis::Cmd::get("key"))?;
     server.kill();
     // A database gets its tree, its manifest, its log and its sync point, in this order.
     let data = server.data();
+    for name in ["db1", "db2", "db3"] {
+        let mut copy = Command::new("cp");
+        copy.arg("-R").arg(data.join("db4")).arg(data.join(name));
+        ensure!(copy.status()?.success(), "failed to copy a database");
+    }
     for file in ["db1/MANIFEST", "db1/SYNCED", "db2/SYNCED", "db3/SYNCED"] {
         std::fs::remove_file(data.join(file))?;
     }

@@ -26,14 +26,19 @@ fn identity(site: &Site) -> serde_json::Value {
     serde_json::from_slice(&bytes).expect("JSON")
 }
 
-/// Stops a server once its identity lists a database, and removes that database.
-fn lose(site: &mut Site, number: StoredDatabase) {
+/// Stops a server once its identity lists a database.
+fn end_once_listed(site: &mut Site, number: StoredDatabase) {
     until("the database is listed", || {
         let stored = identity(site);
         let listed = stored["databases"].as_array().expect("a list");
         listed.contains(&serde_json::Value::from(number.0))
     });
     site.end();
+}
+
+/// Stops a server, and removes a database that it has listed.
+fn lose(site: &mut Site, number: StoredDatabase) {
+    end_once_listed(site, number);
     std::fs::remove_dir_all(site.directory().join(format!("db{number}"))).expect("a directory");
 }
 
@@ -81,6 +86,26 @@ fn a_handover_brings_the_records_before_a_hole_and_the_others_once_the_loss_is_a
     old.restart();
     new.client().wait_for_value("key:99", "<99>");
     assert_eq!(new.client().integer(&["DBSIZE"]), 99);
+}
+
+#[test]
+fn a_database_that_has_lost_its_log_before_its_first_checkpoint_counts_as_lost() {
+    let (mut one, mut two) = pair(&[]);
+    assert_eq!(one.client().integer(&["EXISTS", "key"]), 0);
+    let database = one.directory().join("db0");
+    let manifest = std::fs::read(database.join("MANIFEST")).expect("a file");
+    one.client().ok(&["SET", "key", "1"]);
+    converged(&one, &two);
+    two.end();
+    end_once_listed(&mut one, StoredDatabase(0));
+    // A stop may write a checkpoint, which a kill would not.
+    std::fs::remove_dir_all(&database).expect("a directory");
+    std::fs::create_dir(&database).expect("a directory");
+    std::fs::write(database.join("MANIFEST"), manifest).expect("a file");
+    one.begin();
+    assert!(one.identity().lost_databases.contains(&StoredDatabase(0)));
+    two.begin();
+    one.client().wait_for_value("key", "1");
 }
 
 #[test]

@@ -194,8 +194,8 @@ fn has_tables(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Whether the creation of a database was interrupted before its log began, so that it has never had data.
-pub(crate) fn is_half_created(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
+/// Whether no file of a database has data or tells of any, as after a crash during its creation.
+pub fn is_blank(disk: &dyn Disk, directory: &Path) -> io::Result<bool> {
     let is_manifest_initial = match Manifest::load(disk, directory)? {
         Ok(Some((manifest, _))) => {
             manifest.replay_from == Lsn::ZERO && manifest.history.origins.is_empty()
