@@ -175,6 +175,7 @@ test("a sharded cluster shows its partitions and moves above the chosen shard", 
   await page.locator("#shards").getByRole("link", { name: "sc-2" }).click();
   await sees("#services", "sc-2-rw");
   const first = await primary("Group a");
-  await press(`Kill ${first}`);
+  // After a kill, it could be back in time to be elected again.
+  await press(`Hang ${first}`);
   await sees("article", `replaces ${first}`);
 });
