@@ -9,7 +9,6 @@
 //! Until the holes are filled, the lost tree may be the last copy. Its manifest is kept, and each start tries it again.
 
 use super::earlier;
-use super::open::tree_numbers;
 use crate::counts::Counts;
 use crate::disk::Disk;
 use crate::error::StoreError;
@@ -182,6 +181,19 @@ fn has_log(disk: &dyn Disk, directory: &Path, point: &SyncPoint) -> Result<bool,
     let segments = has_segments(disk, &directory.join("log"));
     let segments = segments.map_err(StoreError::io("list the log"))?;
     Ok(segments || *point != SyncPoint::default())
+}
+
+/// Returns the paths that are trees, with their numbers.
+pub(super) fn tree_numbers(listed: Vec<PathBuf>) -> Vec<(u64, PathBuf)> {
+    let number = |path: &Path| {
+        path.file_name()?
+            .to_str()?
+            .strip_prefix("tree-")?
+            .parse()
+            .ok()
+    };
+    let numbered = |path: PathBuf| Some((number(&path)?, path));
+    listed.into_iter().filter_map(numbered).collect()
 }
 
 /// Whether any tree of a database has a table.

@@ -1,7 +1,7 @@
 //! Opens a database: loads the tree of the manifest, and replays the log on top of it.
 
 use super::apply::lock_effects;
-use super::begin::{Repair, begin};
+use super::begin::{Repair, begin, tree_numbers};
 use super::unknown::UnknownKeys;
 use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
@@ -280,18 +280,6 @@ fn add_hole(vv: &mut VersionVector, origin: OriginIndex, first: u64, last: u64) 
         Some(hole) if hole.1 + 1 == first => hole.1 = last,
         _ => row.holes.push((first, last)),
     }
-}
-
-pub(super) fn tree_numbers(listed: Vec<PathBuf>) -> Vec<(u64, PathBuf)> {
-    let number = |path: &Path| {
-        path.file_name()?
-            .to_str()?
-            .strip_prefix("tree-")?
-            .parse()
-            .ok()
-    };
-    let numbered = |path: PathBuf| Some((number(&path)?, path));
-    listed.into_iter().filter_map(numbered).collect()
 }
 
 /// Returns a number above those of all trees.
