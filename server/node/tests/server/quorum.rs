@@ -1,13 +1,15 @@
 //! Quorum mode without an operator.
 
 use crate::feed::Tap;
-use crate::support::{Client, Site, TIMEOUT, assert_error, converged, until, until_within};
+use crate::support::{Client, Site, TIMEOUT, assert_error, converged, until};
 use std::sync::Arc;
 use tandem_instance::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_merge::steady::Reading;
+use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::quorum::Charter;
 use tandem_proto::value::Value;
 use tandem_proto::{Epoch, StoredDatabase};
+use tandem_support::client::wait_for;
 
 pub(crate) const PAUSED: &[&str] = &["--election-timeout", "0"];
 
@@ -47,11 +49,13 @@ pub(crate) fn begin_voters(
         }
         site.begin_on(machines[at].clone());
     }
-    until_within(2 * TIMEOUT, "all voters have the charter", || {
-        sites
-            .iter()
-            .all(|it| it.status().charter().is_some_and(Charter::is_binding))
+    let is_formed = wait_for("all voters have the charter", 2 * TIMEOUT, || {
+        let statuses = sites.each_ref().map(Site::status);
+        let is_bound = |status: &InstanceStatus| status.charter().is_some_and(Charter::is_binding);
+        anyhow::ensure!(statuses.iter().all(is_bound), "{statuses:?}");
+        Ok(Some(()))
     });
+    is_formed.expect("the wait ends");
     await_voters(&sites[0], 3);
     sites
 }
