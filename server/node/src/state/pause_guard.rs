@@ -4,10 +4,11 @@ use super::pause::Paused;
 use super::server::Server;
 use std::ops::Deref;
 use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio::time::timeout_at;
 
 /// Usual limit of a wait for the commands that are under way. Workers that have stopped never answer.
 pub(crate) const COMMANDS_TIMEOUT: Duration = Duration::from_secs(5);
-const MOVE_POLL_PERIOD: Duration = Duration::from_millis(1);
 
 /// Delays commands until it is dropped.
 #[derive(Debug)]
@@ -36,12 +37,11 @@ impl Server {
     }
 
     /// Like [`await_commands`](Self::await_commands), but also waits for a `MOVE` that takes several turns. The caller
-    /// holds a pause, so that no other one begins.
+    /// holds a pause, so that no other one begins, and runs in `block_in_place`.
     pub(crate) fn await_paused(&self, timeout: Duration) -> bool {
         let deadline = Instant::now() + timeout;
-        while self.moves.try_lock().is_err() && Instant::now() < deadline {
-            std::thread::sleep(MOVE_POLL_PERIOD);
-        }
+        let turn = Handle::current().block_on(timeout_at(deadline.into(), self.moves.lock()));
+        drop(turn);
         self.await_commands(deadline.saturating_duration_since(Instant::now()))
     }
 
