@@ -60,15 +60,22 @@ impl Cells {
             is_touched || is_kept
         });
         // Objects take their cached pages with them. Other threads may have cached some meanwhile.
-        let mut gained = before.saturating_sub(stripe.bytes + tree.pages().held_bytes());
+        let gained = before.saturating_sub(stripe.bytes + tree.pages().held_bytes());
         let mut paged: SmallVec<u64, 4> = stripe.paged_in(slice).collect();
         paged.retain(|hash| stripe.keep_paged(*hash));
         // A search of many small collections is not worth a few leaves.
-        if paged.len() > 1 && tree.pages().held_bytes() < stripe.bytes {
+        let is_worth_a_search = paged.len() <= 1 || tree.pages().held_bytes() >= stripe.bytes;
+        drop(stripe);
+        if !is_worth_a_search {
             return gained;
         }
-        drop(stripe);
-        for hash in paged {
+        gained + self.unload_leaves(at, &paged, wanted.saturating_sub(gained))
+    }
+
+    /// Unloads leaves of the collections with these hashes, up to about `wanted` bytes. Returns the bytes gained.
+    fn unload_leaves(&self, at: usize, paged: &[u64], wanted: usize) -> usize {
+        let mut gained = 0;
+        for &hash in paged {
             let mut passed = 0;
             while gained < wanted {
                 yield_core();
