@@ -3,6 +3,7 @@
 //! Lock order: checkpoint → stripes (ascending) → commit. Nothing waits for I/O under the commit
 //! lock; a stripe lock may wait for a tree read of a cold key.
 
+mod append;
 mod apply;
 mod batch;
 mod begin;
@@ -72,7 +73,7 @@ use crate::log::LogError;
 use crate::log::{Frame, Log, Position, Tail};
 use crate::logged_merges::LoggedMerges;
 use crate::lsn::{AtomicLsn, Lsn};
-use crate::mark::{self, Mark};
+use crate::mark::Mark;
 use crate::numbering::Numberings;
 use crate::place::Place;
 use crate::record_info::RecordInfo;
@@ -87,14 +88,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 use tandem_lock::{Mutex, MutexGuard, order};
-use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
-use tandem_merge::{
-    Clock, Context, Dot, EffectWriter, History, Origin, OriginIndex, RecordHeader, Stamp,
-};
+use tandem_merge::{Clock, Context, Dot, History, Origin, OriginIndex, Stamp};
 use tandem_proto::{ServerId, StoredDatabase};
 
-/// Size up to which a record is accepted without a look at the free space. The [reserve](crate::reserve) has room for it.
-const UNCHECKED_BYTES_MAX: usize = 512 << 10;
 /// Number of origins from which a database begins no other. Files and links can hold two such tables together.
 const BEGUN_ORIGINS_MAX: usize = tandem_merge::ORIGINS_MAX / 2;
 
@@ -215,14 +211,6 @@ impl Receipt {
             context: Context::Everything,
         }
     }
-}
-
-/// The rare parts of the header of a local record.
-#[derive(Debug, Clone, Copy, Default)]
-struct Extras<'a> {
-    settled: bool,
-    closes: &'a [Origin],
-    merge_step: &'a [u8],
 }
 
 /// One database of an instance.
@@ -455,130 +443,5 @@ impl Database {
         let number = self.next_tree.fetch_add(1, Ordering::Relaxed);
         let directory = self.directory.join(format!("tree-{number}"));
         Arc::new(Tree::fresh(&self.engine, &directory))
-    }
-
-    /// Appends a heartbeat: a record without effects, which shows that the local origin is alive. `settled` means that
-    /// the writer holds everything that any instance of its group holds. The record then closes the earlier origins in
-    /// `closes` (rule 10).
-    pub fn append_heartbeat(
-        &self,
-        now: Stamp,
-        settled: bool,
-        closes: &[Origin],
-    ) -> Result<Receipt, StoreError> {
-        let extras = Extras {
-            settled,
-            closes,
-            merge_step: &[],
-        };
-        self.append_own(self.own(), &EffectWriter::default(), now, extras)
-    }
-
-    /// Appends a record without effects that carries a mark.
-    pub fn append_mark(&self, now: Stamp, mark: Mark) -> Result<Receipt, StoreError> {
-        self.append_marks(now, &[mark])
-    }
-
-    /// Appends one record for several marks, so that every copy has all of them or none.
-    pub(crate) fn append_marks(&self, now: Stamp, marks: &[Mark]) -> Result<Receipt, StoreError> {
-        let closes: Vec<_> = marks.iter().copied().map(Mark::encode).collect();
-        self.append_heartbeat(now, false, &closes)
-    }
-
-    /// Fails unless a record of this size fits on the volume.
-    #[cold]
-    fn check_room(&self, bytes: usize) -> Result<(), LogError> {
-        match self.disk.space(&self.directory) {
-            Ok(space) if space.free_bytes < bytes as u64 => Err(LogError::Full),
-            _ => Ok(()),
-        }
-    }
-
-    /// Appends a local record. The caller holds the locks of all stripes it touches.
-    #[inline]
-    fn append_own(
-        &self,
-        drafted_by: Option<OriginIndex>,
-        effects: &EffectWriter,
-        now: Stamp,
-        extras: Extras<'_>,
-    ) -> Result<Receipt, StoreError> {
-        let Extras {
-            settled,
-            mut closes,
-            merge_step,
-        } = extras;
-        let creates_module_type = effects.creates_module_type();
-        let writes_json = effects.writes_json();
-        let effects = effects.bytes();
-        self.log.check()?;
-        if effects.len() > RECORD_BYTES_MAX {
-            return Err(StoreError::TooLarge {
-                bytes: effects.len(),
-            });
-        }
-        if effects.len() > UNCHECKED_BYTES_MAX {
-            self.check_room(effects.len())?;
-        }
-        let mut guard = self.commit.lock();
-        let commit = &mut *guard;
-        let own = commit.own.ok_or(StoreError::NotWriter)?;
-        if drafted_by != Some(own) {
-            return Err(StoreError::NotWriter);
-        }
-        if !effects.is_empty() {
-            self.check_open()?;
-        }
-        if creates_module_type && commit.needs_mark()? {
-            closes = const { &[Mark::ModuleTypes.encode()] };
-            // The new manifest tells an earlier release why it cannot open the database.
-            self.needs_checkpoint.store(true, Ordering::Release);
-        }
-        if writes_json && commit.packing.has_begun() && !Mark::PackedJson.is_in(&commit.history) {
-            closes = const { &[Mark::PackedJson.encode(), Mark::ModuleTypes.encode()] };
-        }
-        let stamp = commit.clock.tick(now);
-        debug_assert_eq!(
-            commit.own_sequence,
-            commit.history.vv.high(own),
-            "local records are numbered without gaps"
-        );
-        let sequence = commit.own_sequence + 1;
-        let numbered = self.with_numbering(commit, closes);
-        let closes = numbered.as_deref().unwrap_or(closes);
-        let (gains, whole) = commit.history.own_gains(own);
-        commit.header.clear();
-        if gains.is_empty() && !whole && !settled && closes.is_empty() && merge_step.is_empty() {
-            encode_plain(own, sequence, stamp, &mut commit.header);
-        } else {
-            let mut header = RecordHeader::plain(own, sequence, stamp);
-            header.gains = gains;
-            header.whole = whole;
-            header.settled = settled;
-            header.closes = closes.to_vec();
-            header.merge_step = merge_step.to_vec();
-            header.encode(&mut commit.header);
-        }
-        let history = &commit.history;
-        let lsn = commit
-            .frame
-            .append([&commit.header, effects], &history.origins, &history.vv);
-        self.point.last_record.store(lsn, Ordering::Release);
-        commit
-            .history
-            .note_own(own, sequence, stamp, settled, closes);
-        commit.own_sequence = sequence;
-        if mark::carries_swap(closes) {
-            self.note_numbering(commit);
-        }
-        Ok(Receipt {
-            dot: Dot {
-                origin: own,
-                sequence,
-            },
-            lsn,
-            stamp,
-            bytes: (commit.header.len() + effects.len()) as u64,
-        })
     }
 }

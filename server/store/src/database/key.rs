@@ -1,6 +1,7 @@
 //! The fast path for commands on a single key, whose object is looked up only once.
 
-use super::{Database, Extras, Locked, Receipt};
+use super::append::Extras;
+use super::{Database, Locked, Receipt};
 use crate::cells::KeyGuard;
 use crate::cold::ColdObjects;
 use crate::error::StoreError;

@@ -5,7 +5,8 @@
 //!                                           Err: an object was unreadable; discard reply and effects
 //! ```
 
-use super::{Database, Extras, Receipt};
+use super::append::Extras;
+use super::{Database, Receipt};
 use crate::cells::Guards;
 use crate::cold::ColdObjects;
 use crate::error::StoreError;

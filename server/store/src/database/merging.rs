@@ -5,7 +5,8 @@ use std::sync::atomic::Ordering;
 
 use tandem_merge::{Dot, EffectWriter, OriginIndex, Stamp, VersionVector};
 
-use super::{Commit, Database, Extras};
+use super::append::Extras;
+use super::{Commit, Database};
 use crate::error::{ResyncError, StoreError};
 use crate::lsn::Lsn;
 use crate::manifest::Manifest;
