@@ -11,6 +11,7 @@ mod answer;
 mod feed;
 mod offers;
 mod prefix;
+mod progress;
 mod pulse;
 mod receiver;
 mod resyncing;
@@ -21,6 +22,7 @@ mod survivors;
 
 pub use answer::{answer_database, answer_databases, check_not_cloned, check_server_ids};
 pub use feed::{Backlog, FeedError};
-pub use receiver::{MessageOutcome, ProtocolViolation, Receiver};
+pub use progress::ProtocolViolation;
+pub use receiver::{MessageOutcome, Receiver};
 pub use session::SourceSession;
 pub use settings::{BatchSizes, BeginScan, Scan, Scanned, SourceSettings};

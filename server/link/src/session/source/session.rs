@@ -2,8 +2,9 @@
 
 use super::feed::{Audience, Backlog, Feed, FeedError};
 use super::prefix::{Prefix, PrefixFeed};
+use super::progress::DatabaseProgress;
 use super::pulse::Pulse;
-use super::receiver::{DatabaseProgress, Receiver};
+use super::receiver::Receiver;
 use super::settings::SourceSettings;
 use crate::clock::Now;
 use crate::earlier::Version;
