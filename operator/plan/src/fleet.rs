@@ -20,6 +20,7 @@ mod obstacles;
 mod phrases;
 mod plan;
 mod redundancy;
+mod requests;
 mod reservations;
 mod resync;
 mod rollout;

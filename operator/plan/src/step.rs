@@ -374,7 +374,7 @@ impl Step {
         self.races_with_elections(planned) && term(now) > term(planned)
     }
 
-    /// Returns the epoch of the step, if it has one.
+    /// Returns the epoch of a step that changes a role or replaces data.
     pub fn epoch(&self) -> Option<Epoch> {
         match self {
             Self::Promote { epoch, .. }

@@ -1,10 +1,9 @@
-//! Decides which primaries switch over: on request, because of their node or disk, after a scale-down, or for an update. At
+//! Decides which primaries switch over: because of their node or disk, after a scale-down, or for an update. At
 //! most one group switches at a time, and a blocked switchover is reported.
 
 use std::collections::BTreeSet;
 
-use tandem_api::{GroupName, InstanceName};
-use tandem_proto::Epoch;
+use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
 
 use super::archive::is_restoring;
@@ -12,241 +11,28 @@ use super::drain::{awaits_turn, client_drain};
 use super::health::health_problems;
 use super::moves;
 use super::phrases;
-use super::resync::{NoResync, resync};
 use super::rollout::Rollout;
 use super::specification::Fleet;
 use super::spreading;
 use super::state::{GroupState, StepDown, StepDownAction};
 use crate::detection::Cause;
 use crate::election::{Candidate, records_from};
-use crate::events::{Event, Reason};
-use crate::group::{Blocked, Clock, NO_ELECTION, Switchover, switch_over};
+use crate::group::{Blocked, Clock, Switchover, switch_over};
 use crate::observed::Observed;
 use crate::observed::defect;
 use crate::outcome::Waiting;
 use crate::placement::Placement;
-use crate::request::{Reply, Request, RequestKind, Target};
 use crate::state::State;
-use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
 
-/// Age up to which a claim counts as the answer to a switchover request that names no instance.
-const ANSWERED_MS: u64 = 10_000;
-
 /// Reason for the wait that [`awaits_first_write`] asks for.
-const FIRST_WRITE: &str = "its replica has not reported the first write yet";
-
-/// Outcomes of the user requests of one plan.
-#[derive(Debug, Default)]
-pub(super) struct RequestOutcomes {
-    pub(super) replies: Vec<Reply>,
-    pub(super) events: Vec<Event>,
-    /// A requested full resync. It is answered once its step is in the plan.
-    pub(super) resync: Option<(Request, Step)>,
-}
-
-impl RequestOutcomes {
-    /// Answers the request for a full resync if its step is among `steps`.
-    pub(super) fn resync_taken<'a>(&mut self, mut steps: impl Iterator<Item = &'a Step>) {
-        let taken = self
-            .resync
-            .take_if(|(_, step)| steps.any(|taken| taken == step));
-        if let Some((request, step)) = taken {
-            self.reply(&request, Ok(format!("started: {}", step.purpose())));
-        }
-    }
-
-    fn reply(&mut self, request: &Request, outcome: Result<String, String>) {
-        let (done, message) = match outcome {
-            Ok(message) => (true, message),
-            Err(message) => (false, message),
-        };
-        let reason = if done {
-            Reason::RequestDone
-        } else {
-            Reason::RequestRefused
-        };
-        self.events
-            .push(Event::new(reason, format!("{request}: {message}")));
-        self.replies.push(Reply {
-            request: request.clone(),
-            done,
-            message,
-        });
-    }
-}
-
-/// Handles the user requests in order.
-pub(super) fn answer_requests(
-    fleet: &Fleet,
-    groups: &mut [GroupState<'_>],
-    observed: &Observed,
-    clock: Clock<'_>,
-) -> RequestOutcomes {
-    let mut answers = RequestOutcomes::default();
-    for request in &observed.requests {
-        let outcome = match request.target() {
-            Err(error) => Some(Err(error)),
-            Ok(Target::Instance(_)) if answers.resync.is_some() => None,
-            Ok(Target::Instance(name)) => match resync(fleet, groups, &name, observed, clock) {
-                Ok(step) => {
-                    answers.resync = Some((request.clone(), step));
-                    None
-                }
-                Err(NoResync::AlreadyRunning(message)) => Some(Ok(message)),
-                Err(NoResync::Refused(message)) => Some(Err(message)),
-            },
-            Ok(Target::Slot { group, to }) => {
-                let wanted = SwitchoverRequest {
-                    group: &group,
-                    to: to.as_ref(),
-                    is_forced: request.kind == RequestKind::Failover,
-                };
-                match plan_requested_switchover(fleet, groups, wanted, observed, clock) {
-                    Ok(SwitchoverOutcome { step_down, answer }) => {
-                        if let Some((state, step_down)) = step_down
-                            .and_then(|(at, step_down)| Some((groups.get_mut(at)?, step_down)))
-                        {
-                            state.step_down(step_down);
-                        }
-                        answer.map(Ok)
-                    }
-                    Err(refused) => Some(Err(refused)),
-                }
-            }
-        };
-        // The next plan sees a pending request again.
-        if let Some(outcome) = outcome {
-            answers.reply(request, outcome);
-        }
-    }
-    answers
-}
-
-/// A requested switchover or failover.
-#[derive(Debug, Clone, Copy)]
-struct SwitchoverRequest<'a> {
-    group: &'a GroupName,
-    to: Option<&'a InstanceName>,
-    is_forced: bool,
-}
-
-/// Outcome of an accepted [`SwitchoverRequest`].
-#[derive(Debug)]
-struct SwitchoverOutcome {
-    /// The group that switches over, by index, and its next action.
-    step_down: Option<(usize, StepDown)>,
-    /// `None` while the request waits, usually for the clients to leave the primary.
-    answer: Option<String>,
-}
-
-impl SwitchoverOutcome {
-    fn done(answer: String) -> Self {
-        let (step_down, answer) = (None, Some(answer));
-        Self { step_down, answer }
-    }
-}
-
-fn plan_requested_switchover(
-    fleet: &Fleet,
-    groups: &[GroupState<'_>],
-    wanted: SwitchoverRequest<'_>,
-    observed: &Observed,
-    clock: Clock<'_>,
-) -> Result<SwitchoverOutcome, String> {
-    let SwitchoverRequest {
-        group,
-        to,
-        is_forced,
-    } = wanted;
-    if groups
-        .iter()
-        .any(|other| other.spec.name != *group && other.decision.claim.is_some())
-    {
-        let other = phrases::another(fleet);
-        return Err(format!(
-            "{other} is changing its primary; try again in a moment"
-        ));
-    }
-    let mut all = groups.iter().enumerate();
-    let found = all.find(|(_, state)| state.spec.name == *group);
-    let (index, state) = found.ok_or_else(|| no_such_slot(groups, group))?;
-    if let Some(to) = to.filter(|to| !state.participants.contains(*to)) {
-        return Err(format!("group {group} has no instance {to}"));
-    }
-    let claim = state.claim.ok_or("the group has no primary yet")?;
-    if state.decision.state.serving().is_some() && state.decision.failover.is_some() {
-        // This plan records an election. The next one knows the master.
-        return Ok(SwitchoverOutcome {
-            step_down: None,
-            answer: None,
-        });
-    }
-    if to == Some(&claim.instance) {
-        return Ok(SwitchoverOutcome::done(format!(
-            "{} is already the primary (epoch {})",
-            claim.instance, claim.epoch
-        )));
-    }
-    let age_ms = clock.now_ms.saturating_sub(claim.at_ms);
-    let is_lost = matches!(state.decision.state, State::Lost { .. });
-    if to.is_none() && age_ms < ANSWERED_MS && claim.epoch > Epoch::FIRST && !is_lost {
-        return Ok(SwitchoverOutcome::done(format!(
-            "{} became the primary {age_ms} ms ago (epoch {})",
-            claim.instance, claim.epoch
-        )));
-    }
-    let is_allowed = match state.decision.state {
-        State::Serving { .. } => state.decision.claim.is_none(),
-        State::Suspect { .. } | State::Electing { .. } => is_forced,
-        State::Lost { .. } => {
-            let blocked = state.decision.blocked.as_ref();
-            is_forced
-                && (fleet.maintenance.pause_failover
-                    || blocked.is_some_and(|it| it.reason == NO_ELECTION))
-        }
-        State::Assembling { .. } | State::Opening { .. } => false,
-    };
-    if !is_allowed {
-        let sentence = state.decision.state.sentence();
-        return Err(format!("group {group}: {sentence}"));
-    }
-    let mut switchover = candidates(groups, index, Cause::Requested, is_forced, observed, clock);
-    switchover
-        .candidates
-        .retain(|name| to.is_none_or(|to| to == name));
-    switchover
-        .refused
-        .retain(|refused| to.is_none_or(|to| *to == refused.instance));
-    let is_early = awaits_first_write(state, &switchover, observed, clock);
-    let decision = switch_over(state.group(), claim, switchover, observed, clock);
-    let awaited = match &decision {
-        _ if is_forced => None,
-        Ok(_) => client_drain(fleet, groups, index, observed).wait_reason(),
-        Err(_) => is_early.then_some(FIRST_WRITE),
-    };
-    let (next, answer) = if let Some(why) = awaited {
-        let what = format!("the requested switchover of {}", claim.instance);
-        (StepDownAction::Wait(Waiting::new(what, why)), None)
-    } else {
-        let decision = decision?;
-        let new = decision.failover.as_ref();
-        let new = new.map_or_else(String::new, |start| start.new.to_string());
-        let answer = format!("switching over from {} to {new}", claim.instance);
-        (StepDownAction::SwitchOver(Box::new(decision)), Some(answer))
-    };
-    let cause = Cause::Requested;
-    Ok(SwitchoverOutcome {
-        step_down: Some((index, StepDown { cause, next })),
-        answer,
-    })
-}
+pub(super) const FIRST_WRITE: &str = "its replica has not reported the first write yet";
 
 /// Whether a candidate is empty only because the first write of its group is on its way.
 ///
 /// An empty instance is never promoted, but instances are not probed at the same moment, so a healthy replica can look
 /// empty. The wait is short: a replica that stores nothing soon counts as stalled, and is then no candidate.
-fn awaits_first_write(
+pub(super) fn awaits_first_write(
     state: &GroupState<'_>,
     switchover: &Switchover,
     observed: &Observed,
@@ -259,19 +45,6 @@ fn awaits_first_write(
     let primary = state.decision.state.serving();
     let mut connected = state.decision.followers.iter().chain(primary);
     connected.any(has_records) && !switchover.candidates.iter().all(has_records)
-}
-
-fn no_such_slot(groups: &[GroupState<'_>], wanted: &GroupName) -> String {
-    let names: Vec<&str> = groups
-        .iter()
-        .map(|state| state.spec.name.as_str())
-        .collect();
-    let names = match names.split_last() {
-        Some((last, [])) => (*last).to_string(),
-        Some((last, others)) => format!("{} or {last}", others.join(", ")),
-        None => String::new(),
-    };
-    format!("there is no group {wanted}; use {names}")
 }
 
 /// Free space that is enough for a new primary on a volume of any size.
@@ -288,7 +61,7 @@ fn lacks_room(status: &InstanceStatus, cause: &Cause) -> Option<&'static str> {
 }
 
 /// Returns the candidates for a switchover of the group at `index`, and why other instances are not.
-fn candidates(
+pub(super) fn candidates(
     groups: &[GroupState<'_>],
     index: usize,
     cause: Cause,
