@@ -2,12 +2,13 @@
 //!
 //! The story of the first copy uses the object store in `TANDEM_TEST_STORE` if that is set, and a directory otherwise.
 
-pub(crate) mod archive;
+mod archive;
 mod azurite;
 mod object_store;
 mod resume;
 mod seaweed;
 mod sharded;
+pub(crate) mod store;
 mod upkeep;
 mod users;
 mod verify;

@@ -36,7 +36,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Local, Server, Sharded, Story, ports};
 use tandem_proto::status::InstanceStatus;
 
-use crate::backup::archive::{moment, wait_for_archive};
+use crate::backup::store::{moment, wait_for_archive};
 use crate::stage::{TIMEOUT, succeeds, wait_for_value};
 use record::{
     ARCHIVES, OPTIONS, PAIR, QUORUM, SHARDED_KEYS, TIMEOUT_FACTOR, accept, dialling_replica, reply,

@@ -11,7 +11,7 @@ use anyhow::{Result, ensure};
 use tandem_e2e::story::http::{self, Request};
 use tandem_e2e::story::{Server, Story};
 
-use super::archive::Store;
+use super::store::Store;
 use crate::duplication::site::ask;
 
 pub(super) type Objects = BTreeMap<String, Vec<u8>>;

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Server, Story};
 
-use super::archive::{LIBRARY, Store, has_needle, moment, wait_for_archive};
+use super::store::{LIBRARY, Store, has_needle, moment, wait_for_archive};
 use crate::duplication::site::ask;
 use crate::stage::TIMEOUT;
 

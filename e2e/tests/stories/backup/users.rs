@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use jiff::Timestamp;
 use tandem_e2e::story::{Instance, Server, Story};
 
-use super::archive::{Store, moment, wait_for_archive};
+use super::store::{Store, moment, wait_for_archive};
 use crate::duplication::site::ask;
 
 fn names(at: Instance) -> Result<Vec<String>> {

@@ -12,7 +12,7 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Instance, Server, Story};
 use tandem_support::stop::Stop;
 
-use super::archive::{LIBRARY, Store, has_needle, wait_for_archive};
+use super::store::{LIBRARY, Store, has_needle, wait_for_archive};
 use crate::duplication::site::ask;
 
 const VERIFY: &str = "backup --verify";

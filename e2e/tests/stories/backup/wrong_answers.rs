@@ -9,8 +9,8 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::http::{self, Request};
 use tandem_e2e::story::{Server, Story};
 
-use super::archive::{Store, moment, wait_for_archive};
 use super::object_store::{Objects, parse, respond, variables};
+use super::store::{Store, moment, wait_for_archive};
 use crate::duplication::site::ask;
 use crate::stage::TIMEOUT;
 

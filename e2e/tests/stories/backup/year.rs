@@ -13,8 +13,8 @@ use tandem_e2e::process::ServerProcess;
 use tandem_e2e::story::http::{self, Request};
 use tandem_e2e::story::{Server, Story};
 
-use super::archive::Store;
 use super::object_store::{Objects, listing, parse, respond, variables};
+use super::store::Store;
 use crate::duplication::site::ask;
 use crate::stage::EQUAL_TIMEOUT;
 

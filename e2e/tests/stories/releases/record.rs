@@ -18,7 +18,7 @@ use tandem_e2e::process::ServerProcess;
 use tandem_e2e::story::local::copy_directory;
 use tandem_e2e::story::{Instance, Local, Server, Sharded, Story, binary, ports, wait_until_equal};
 
-use crate::backup::archive::{moment, wait_for_archive};
+use crate::backup::store::{moment, wait_for_archive};
 use crate::stage::{TIMEOUT, streams_from_primary, succeeds, wait_for_purge};
 
 pub(super) const ARCHIVES: &str = concat!(

@@ -8,7 +8,7 @@ use tandem_proto::ShardId;
 
 use super::writers::{Numbers, Routed};
 use super::{Cluster, PARTITIONS, add_user, key_of, load_library, wait_for_user};
-use crate::backup::archive::{Store, moment};
+use crate::backup::store::{Store, moment};
 use crate::duplication::site::ask;
 use crate::stage::TIMEOUT;
 
