@@ -1,7 +1,7 @@
 //! Threads that write continuously and record each reply.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
@@ -45,9 +45,36 @@ struct Shared {
     acknowledged: AtomicU64,
     /// The number of acknowledged writes that a story waits for.
     awaited: AtomicU64,
+    trouble: Mutex<Trouble>,
+}
+
+/// What has held the writers up. It tells slow writes from refused ones when a wait ends in vain.
+#[derive(Debug, Default)]
+struct Trouble {
+    /// Number of acknowledgements that took at least [`GAP_MIN`].
+    gaps: u64,
+    longest_gap: Duration,
+    failures: u64,
+    last_failure: String,
 }
 
 impl Shared {
+    fn trouble(&self) -> MutexGuard<'_, Trouble> {
+        self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn note_gap(&self, length: Duration) {
+        let mut trouble = self.trouble();
+        trouble.gaps += 1;
+        trouble.longest_gap = trouble.longest_gap.max(length);
+    }
+
+    fn note_failure(&self, error: &dyn std::fmt::Display) {
+        let mut trouble = self.trouble();
+        trouble.failures += 1;
+        trouble.last_failure = error.to_string();
+    }
+
     fn pause(&self, pace: Pace) -> Duration {
         if self.acknowledged.load(Ordering::Relaxed) < self.awaited.load(Ordering::Relaxed) {
             pace.pause.min(AWAITED_PAUSE_MAX)
@@ -95,7 +122,11 @@ impl Writers {
         wait_for(&what, Duration::from_mins(1), || {
             Ok((self.acknowledged() >= wanted).then_some(()))
         })
-        .with_context(|| format!("{} of {wanted} are acknowledged", self.acknowledged()))
+        .with_context(|| {
+            let acknowledged = self.acknowledged();
+            let trouble = self.shared.trouble();
+            format!("{acknowledged} of {wanted} are acknowledged, with {trouble:?}")
+        })
     }
 
     /// Stops the writers and returns their ledger.
@@ -123,7 +154,8 @@ fn write(own: &str, instance: Instance, pace: Pace, shared: &Shared) -> Ledger {
     let mut last = Instant::now();
     let mut life = 0;
     while !shared.is_over.load(Ordering::Relaxed) {
-        let Ok(mut connection) = instance.connect_with(pace.timeout) else {
+        let connected = instance.connect_with(pace.timeout);
+        let Ok(mut connection) = connected.inspect_err(|error| shared.note_failure(error)) else {
             std::thread::sleep(RECONNECT_PAUSE.max(pace.pause));
             continue;
         };
@@ -149,6 +181,7 @@ fn write_until_refused(
         let step = Step::choose(keys, number, ledger);
         number += 1;
         if let Err(error) = step.run(connection) {
+            shared.note_failure(&error);
             if ledger.failures.len() < FAILURES_MAX {
                 ledger.failures.push(format!("{} {error}", timestamp()));
             }
@@ -158,6 +191,7 @@ fn write_until_refused(
         shared.acknowledged.fetch_add(1, Ordering::Relaxed);
         let length = last.elapsed();
         if length >= GAP_MIN {
+            shared.note_gap(length);
             ledger.gaps.push(Gap {
                 from: *last,
                 length,
