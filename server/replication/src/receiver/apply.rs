@@ -32,6 +32,8 @@ use tokio::sync::Notify;
 
 /// Interval at which a merge looks whether the replicas are ready for its switch.
 const REPLICAS_POLL_PERIOD: Duration = Duration::from_millis(2);
+/// The same for a postponed merge. It also delays the link's other messages, so it is still short.
+const POSTPONED_POLL_PERIOD: Duration = Duration::from_millis(20);
 
 /// Reason why the thread has ended.
 #[derive(Debug, thiserror::Error)]
@@ -75,6 +77,15 @@ pub(crate) fn withheld_by(welcome: &Welcome) -> BTreeMap<StoredDatabase, Refusal
         }
     }
     withheld
+}
+
+/// Returns how long a session whose merges wait for replicas sleeps before it looks again.
+fn poll_period(session: &ReceiverSession) -> Duration {
+    if session.is_postponed() {
+        POSTPONED_POLL_PERIOD
+    } else {
+        REPLICAS_POLL_PERIOD
+    }
 }
 
 impl Host for Applier {
@@ -173,7 +184,7 @@ impl Applier {
             if (session.has_backlog() || session.awaits_replicas()) && queue.is_idle() {
                 queue.read_ahead();
                 if !session.has_backlog() {
-                    std::thread::sleep(REPLICAS_POLL_PERIOD);
+                    std::thread::sleep(poll_period(&session));
                 }
                 let flow = self.step(&mut session, &queue, 0, |session, now, out| {
                     session.work_off_backlog(self, now, out)

@@ -245,6 +245,12 @@ impl ReceiverSession {
         self.waiting_databases().next().is_some()
     }
 
+    /// Whether all merges that wait for replicas are postponed, which can last for minutes.
+    pub fn is_postponed(&self) -> bool {
+        let mut waiting = self.resyncs().filter(|(_, it)| it.waits_since_ms.is_some());
+        waiting.all(|(_, it)| it.is_postponed)
+    }
+
     /// Applies some of the data that has arrived during a scan, and switches if that is due. Otherwise like
     /// [`message`](Self::message).
     pub fn work_off_backlog(
