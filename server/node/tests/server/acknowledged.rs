@@ -1,6 +1,7 @@
 //! No write is acknowledged before it is in the log.
 
 use crate::gate::Gate;
+use crate::quorum::group_on;
 use crate::support::{Client, Site, simple, until, wait_for_replica};
 use std::io::{ErrorKind, Read as _};
 use std::time::Duration;
@@ -104,6 +105,25 @@ fn an_offloaded_command_does_not_release_earlier_replies() {
     gate.open(None);
     assert_eq!(client.reply(), simple("OK"));
     assert_eq!(client.reply(), Value::Integer(0));
+}
+
+/// A duplication writes to that database every second, so a slow disk would otherwise stop the group.
+#[test]
+fn voters_acknowledge_writes_while_they_sync_the_system_database() {
+    let gate = Gate::default();
+    let machines = [Machine::default(), gate.machine(), gate.machine()];
+    // With `everysec`, a stall of the test would let the group rest, and writes would then need a sync.
+    let [primary, _second, _third] = group_on(&["--appendfsync", "no"], &machines);
+    let mut client = primary.client();
+    client.ok(&["SET", "k", "before"]);
+
+    gate.hold_syncs("/db256/log/");
+    client.ask(&["ACL", "SETUSER", "app"]);
+    until("a sync", || gate.is_reached());
+    client.ask(&["SET", "k", "after"]);
+    let replies = [(); 2].map(|()| client.next_reply());
+    gate.open(None);
+    assert_eq!(replies, [Some(simple("OK")), Some(simple("OK"))]);
 }
 
 #[test]

@@ -310,13 +310,16 @@ impl Applier {
         if has_begun_again || (lacks_more && !session.is_resyncing()) {
             return Ok(ControlFlow::Break(()));
         }
-        // A switchover between clusters waits until the catalog is durable everywhere.
         let syncs = self.sync_always || session.must_sync();
-        if let Some(number) = appended.filter(|number| syncs || *number == SYSTEM) {
+        if let Some(number) = appended.filter(|_| syncs) {
             self.sync(number)?;
             let mut answer = Vec::new();
             session.acks().durable(&mut answer);
             queue.answer(answer);
+        } else if appended == Some(SYSTEM) {
+            // A switchover between clusters waits until the catalog is durable everywhere. The catalog changes every
+            // second, so a sync on this thread would hold up the writes of a quorum.
+            self.shared.instance.syncer.request();
         }
         if appended.is_some() {
             self.shared.instance.pressure.wrote(bytes as u64);
