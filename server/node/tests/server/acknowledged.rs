@@ -2,7 +2,7 @@
 
 use crate::gate::Gate;
 use crate::quorum::group_on;
-use crate::support::{Client, Site, simple, until, wait_for_replica};
+use crate::support::{Client, Site, converged, simple, until, wait_for_replica};
 use std::io::{ErrorKind, Read as _};
 use std::time::Duration;
 use tandem_instance::base::machine::Machine;
@@ -113,9 +113,13 @@ fn voters_acknowledge_writes_while_they_sync_the_system_database() {
     let gate = Gate::default();
     let machines = [Machine::default(), gate.machine(), gate.machine()];
     // With `everysec`, a stall of the test would let the group rest, and writes would then need a sync.
-    let [primary, _second, _third] = group_on(&["--appendfsync", "no"], &machines);
+    let [primary, second, third] = group_on(&["--appendfsync", "no"], &machines);
     let mut client = primary.client();
+    // The creation of a database does need a sync.
+    client.ok(&["ACL", "SETUSER", "first"]);
     client.ok(&["SET", "k", "before"]);
+    converged(&primary, &second);
+    converged(&primary, &third);
 
     gate.hold_syncs("/db256/log/");
     client.ask(&["ACL", "SETUSER", "app"]);
