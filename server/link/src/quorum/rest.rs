@@ -5,7 +5,7 @@
 
 use tandem_store::Store;
 
-/// Time without a new record after which a rest begins.
+/// Time without a new or uncommitted record after which a rest begins.
 const IDLE_MS: u64 = 5_000;
 /// Largest time between the commit of a record and the next record that ends it.
 const BUSY_MS: u64 = 1_000;
@@ -39,8 +39,9 @@ impl Rest {
 
     fn observe(&mut self, progress: u64, is_pending: bool, now_ms: u64) -> bool {
         let quiet_ms = now_ms.saturating_sub(self.changed_ms);
-        if self.progress == progress && is_pending && self.is_resting {
-            // On a slow disk, the sync itself keeps the writes of a client apart.
+        if self.progress == progress && is_pending {
+            // On a slow disk, the sync itself keeps the writes of a client apart. So does the end of a rest, which the
+            // voters have to store.
             self.changed_ms = now_ms;
         } else if self.progress == progress {
             self.is_resting |= quiet_ms >= IDLE_MS;
@@ -76,6 +77,15 @@ mod tests {
                 "{now_ms}"
             );
         }
+    }
+
+    #[test]
+    fn a_write_that_waits_for_its_commit_is_no_idle_time() {
+        let mut rest = Rest::new(0);
+        assert!(!rest.observe(1, true, 1_000));
+        assert!(!rest.observe(1, true, 9_000));
+        assert!(!rest.observe(1, false, 13_999));
+        assert!(rest.observe(1, false, 14_000));
     }
 
     #[test]
