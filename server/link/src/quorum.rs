@@ -42,7 +42,8 @@ mod tally;
 
 pub use barrier::{Barrier, Passage};
 pub use candidacy::{
-    Action, Answer, CALL_TIMEOUT_MS_MIN, Candidacy, Defeat, Event, Nomination, call_timeout_for,
+    Action, Answer, CALL_TIMEOUT_MS_MIN, Candidacy, Defeat, Event, Nomination, ballot_timeout_for,
+    call_timeout_for,
 };
 pub(crate) use leader::{Holding, VoterReport};
 pub use lease::Lease;

@@ -16,10 +16,23 @@ use tandem_proto::{Code, Epoch, InstanceId, Refusal};
 /// Bounds of the timeout for the answer of another voter.
 pub const CALL_TIMEOUT_MS_MIN: u64 = 1_000;
 const CALL_TIMEOUT_MS_MAX: u64 = 5_000;
+/// Longest timeout for a ballot. The other voters give a candidate up after 30 seconds.
+const BALLOT_TIMEOUT_MS_MAX: u64 = 20_000;
 
 /// Returns the timeout for the answer of another voter, such as a ballot, in a group with this election timeout.
 pub fn call_timeout_for(election_timeout_ms: u64) -> u64 {
     election_timeout_ms.clamp(CALL_TIMEOUT_MS_MIN, CALL_TIMEOUT_MS_MAX)
+}
+
+/// Returns the timeout for a ballot in an election, after this many in a row have lacked a majority.
+///
+/// A voter stores its promise before it answers, and each election needs a new one. With a fixed timeout, voters whose
+/// disks take longer than that would never elect.
+pub fn ballot_timeout_for(call_timeout_ms: u64, shortfalls: u32) -> u64 {
+    let factor = 2_u64.saturating_pow(shortfalls);
+    call_timeout_ms
+        .saturating_mul(factor)
+        .min(BALLOT_TIMEOUT_MS_MAX)
 }
 
 /// The order to promote an instance. `A` is the address of another one.
@@ -364,6 +377,12 @@ mod tests {
         let restarted = Event::Collected(vec![("b".into(), 1)]);
         let action = after(vec![granted("b"), restarted, granted("c")]);
         assert_eq!(action.unwrap(), Action::Collect(vec!["c"]));
+    }
+
+    #[test]
+    fn the_timeout_of_a_ballot_doubles_up_to_a_bound() {
+        let timeouts = [0, 1, 4, 5, u32::MAX].map(|count| ballot_timeout_for(1_000, count));
+        assert_eq!(timeouts, [1_000, 2_000, 16_000, 20_000, 20_000]);
     }
 
     #[test]

@@ -6,6 +6,7 @@ use crate::gate::Gate;
 use crate::quorum::{await_voters, cut_links, list_voters, promote, send_alone};
 use crate::support::{Client, Site, TIMEOUT, converged, free_port, status, until, until_within};
 use std::path::Path;
+use std::time::Duration;
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::quorum::{Charter, ElectionCause, ElectionMode, are_same_seats};
 use tandem_sim::disk::SimDisk;
@@ -273,6 +274,30 @@ fn a_candidate_whose_disk_hangs_is_replaced_as_unfit() {
     let winner = winner.expect("a winner");
     assert_eq!(last_cause(winner), ElectionCause::Unfit);
     assert_continues(winner);
+}
+
+#[test]
+#[ignore = "long"]
+fn voters_elect_although_a_promise_takes_longer_than_a_call_may() {
+    let gate = Gate::default();
+    let mut sites = [(); 3].map(|()| Site::prepare(&[]));
+    list_voters(&mut sites);
+    for site in &mut sites {
+        site.begin_on(gate.machine());
+    }
+    let primary = await_group(&sites);
+    sites.swap(0, primary);
+    sites[0].client().ok(&["SET", "key", "1"]);
+
+    // A promise is stored twice, and the default timeout of a call is one second.
+    gate.delay_replacing(Duration::from_millis(800));
+    sites[0].end();
+    let survivors = &sites[1..];
+    until_within(3 * TIMEOUT, "a primary is elected", || {
+        survivors.iter().any(|it| it.status().writable)
+    });
+    gate.delay_replacing(Duration::ZERO);
+    assert_continues(&survivors[await_primary(survivors)]);
 }
 
 #[test]

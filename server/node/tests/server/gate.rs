@@ -4,6 +4,7 @@ use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use tandem_instance::base::machine::Machine;
 use tandem_sim::disk::SimDisk;
 use tandem_store::disk::{Disk, DiskFile, RealDisk, Space};
@@ -16,6 +17,8 @@ struct State {
     held_syncs: Option<&'static str>,
     /// Removals block if their path contains this text.
     held_removals: Option<&'static str>,
+    /// Time that it takes to replace a file, which needs two syncs.
+    replace_delay: Duration,
     /// Number of blocked calls.
     waiting: usize,
     /// Number of writes that succeed before the disk is full, or `None` for no limit.
@@ -62,6 +65,11 @@ impl Gate {
     /// Blocks removals of files whose path contains this text.
     pub(crate) fn hold_removals(&self, path: &'static str) {
         self.0.0.lock().held_removals = Some(path);
+    }
+
+    /// Makes each replacement of a file take this long.
+    pub(crate) fn delay_replacing(&self, delay: Duration) {
+        self.0.0.lock().replace_delay = delay;
     }
 
     pub(crate) fn report_free(&self, bytes: u64) {
@@ -185,6 +193,8 @@ impl Disk for Gate {
 
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         self.pass(path, |state| state.held_syncs);
+        let delay = self.0.0.lock().replace_delay;
+        std::thread::sleep(delay);
         self.disk().replace(path, bytes)
     }
 }

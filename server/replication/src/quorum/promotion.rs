@@ -138,7 +138,7 @@ async fn ask_by_call(node: &dyn Node, id: &InstanceId, term: Term) -> Answer {
     };
     let request = Request::Seal(term);
     match links
-        .call::<_, SealReply>(id, &request, node.instance().call_timeout())
+        .call::<_, SealReply>(id, &request, node.instance().ballot_timeout())
         .await
     {
         Ok(reply) => answer_of(id, reply),
