@@ -21,7 +21,7 @@
 mod tests;
 
 use std::num::NonZeroU32;
-use tandem_merge::{Dot, History, Origin, RecordHeader, Stamp};
+use tandem_merge::{Dot, History, Origin, OriginIndex, RecordHeader, Stamp};
 use tandem_proto::{Epoch, ServerId, ShardId};
 
 const PACKED_JSON_SERVER_ID: ServerId = ServerId(u32::MAX - 3);
@@ -128,6 +128,15 @@ impl MoveMark {
         let last = move_origin(cluster, u32::MAX, u64::MAX);
         let ends = history.ends.range(first..=last).rev();
         ends.map(|(origin, record)| (Self::decode(origin), *record))
+    }
+
+    /// Whether this origin has written a `Closed` mark, which has to stay its last record.
+    pub(crate) fn has_closed(history: &History, writer: OriginIndex) -> bool {
+        let first = move_origin(0, 0, 0);
+        let last = move_origin(u32::MAX, u32::MAX, u64::MAX);
+        history.ends.range(first..=last).any(|(origin, record)| {
+            record.origin == writer && matches!(Self::decode(origin).step, MoveStep::Closed { .. })
+        })
     }
 
     /// Iterates over the `Intent` marks of a cluster, each with its record, from the latest move back.

@@ -162,11 +162,16 @@ fn close_if_leaving(
     }
 
     let has_intent = marks.has_intent(number, &database.commit().history);
-    if member.is_master() && agrees_on(member, database, has_intent) {
-        let closed = marks.closed(number, member.group().server_id);
-        write_mark(member, database, closed)?;
+    if !member.is_master() || !agrees_on(member, database, has_intent) {
+        return Ok(());
     }
-    Ok(())
+    let closed = marks.closed(number, member.group().server_id);
+    let has_closed = closed.is_in(&database.commit().history);
+    if has_closed {
+        // An earlier call has failed after it had written the mark, for example on a full volume.
+        return put_into_effect(member, database, database.last_record());
+    }
+    write_mark(member, database, closed)
 }
 
 /// The report on cancelled moves that a master of the old shard gives the operator.

@@ -3,7 +3,8 @@
 use super::{Database, Receipt};
 use crate::error::StoreError;
 use crate::log::LogError;
-use crate::mark::{self, Mark};
+use crate::mark::{self, Mark, MoveMark};
+use crate::place::Place;
 use std::sync::atomic::Ordering;
 use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
 use tandem_merge::{Dot, EffectWriter, Origin, OriginIndex, RecordHeader, Stamp};
@@ -46,6 +47,10 @@ impl Database {
     pub(crate) fn append_marks(&self, now: Stamp, marks: &[Mark]) -> Result<Receipt, StoreError> {
         let closes: Vec<_> = marks.iter().copied().map(Mark::encode).collect();
         self.append_heartbeat(now, false, &closes)
+    }
+
+    fn is_leaving(&self) -> bool {
+        matches!(self.place(), Place::Leaving { .. })
     }
 
     /// Fails unless a record of this size fits on the volume.
@@ -91,6 +96,9 @@ impl Database {
         }
         if !effects.is_empty() {
             self.check_open()?;
+        } else if self.is_leaving() && MoveMark::has_closed(&commit.history, own) {
+            // The origin ends only when the place follows the mark.
+            return Err(StoreError::NotWriter);
         }
         if creates_module_type && commit.needs_mark()? {
             closes = const { &[Mark::ModuleTypes.encode()] };

@@ -1,7 +1,6 @@
 //! The encoding of marks is part of the formats of logs, checkpoints, links and archives, so these values never change.
 
 use super::*;
-use tandem_merge::OriginIndex;
 
 const CLUSTER: u32 = 0x1234_5678;
 const INTENT: MoveStep = MoveStep::Intent { to: ShardId(7) };

@@ -2,4 +2,5 @@
 
 mod batches;
 mod log;
+mod partitions;
 mod recovery;
