@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, anyhow};
 use redis::Connection;
+use tandem_support::tier;
 
 use super::record::{Gap, Ledger};
 use super::step::Step;
@@ -17,6 +18,7 @@ use crate::story::instance::Instance;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(2);
 /// The longest pause of writers while a story waits for them.
 const AWAITED_PAUSE_MAX: Duration = Duration::from_millis(2);
+const WAIT_MAX: Duration = Duration::from_mins(1);
 const GAP_MIN: Duration = Duration::from_millis(20);
 /// Number of errors that a writer records.
 const FAILURES_MAX: usize = 8;
@@ -115,18 +117,27 @@ impl Writers {
     }
 
     /// Waits until this many more writes were acknowledged. Slow writers hurry meanwhile.
+    ///
+    /// Each write passes several processes, which takes a third of a second on a starved machine. So the timeout applies
+    /// to the next acknowledgement, and only the thorough tier limits the time for all of them.
     pub fn wait_for_more(&self, count: u64) -> Result<()> {
-        let wanted = self.acknowledged() + count;
+        let begun = Instant::now();
+        let mut acknowledged = self.acknowledged();
+        let wanted = acknowledged + count;
         self.shared.awaited.fetch_max(wanted, Ordering::Relaxed);
-        let what = format!("{count} more acknowledged writes");
-        wait_for(&what, Duration::from_mins(1), || {
-            Ok((self.acknowledged() >= wanted).then_some(()))
-        })
-        .with_context(|| {
-            let acknowledged = self.acknowledged();
-            let trouble = self.shared.trouble();
-            format!("{acknowledged} of {wanted} are acknowledged, with {trouble:?}")
-        })
+        while acknowledged < wanted {
+            let more = || Ok(Some(self.acknowledged()).filter(|now| *now > acknowledged));
+            acknowledged = wait_for("another acknowledged write", WAIT_MAX, more)
+                .with_context(|| self.describe(wanted))?;
+        }
+        tier::assert_within(begun.elapsed(), WAIT_MAX, &self.describe(wanted));
+        Ok(())
+    }
+
+    fn describe(&self, wanted: u64) -> String {
+        let acknowledged = self.acknowledged();
+        let trouble = self.shared.trouble();
+        format!("the wait for {wanted} writes, with {acknowledged} acknowledged and {trouble:?}")
     }
 
     /// Stops the writers and returns their ledger.
