@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use tandem_link::election::Report;
 use tandem_lock::{Mutex, order};
 use tokio::sync::Notify;
@@ -20,8 +20,6 @@ pub struct Elections {
     /// Number of elections for which this process has stood, and that it has won.
     pub stood: AtomicU64,
     pub won: AtomicU64,
-    /// Number of its elections that have lacked a majority since it last won one, or was told to follow a winner.
-    pub shortfalls: AtomicU32,
     /// Increases once a second for each I/O thread that runs.
     pulses: AtomicU64,
     /// The `stat` files of the I/O threads.

@@ -6,7 +6,7 @@ use crate::state::Instance;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::{AppendFsync, BootRole};
-use tandem_link::quorum::{Gate, ballot_timeout_for, call_timeout_for};
+use tandem_link::quorum::{Gate, call_timeout_for};
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{QuorumStatus, Term};
 
@@ -37,19 +37,17 @@ impl Instance {
 
     /// Returns the timeout of a request to another voter, which follows from the election timeout.
     pub fn call_timeout(&self) -> Duration {
+        Duration::from_millis(self.call_timeout_ms())
+    }
+
+    /// Returns the same in milliseconds.
+    pub fn call_timeout_ms(&self) -> u64 {
         let mut election_ms = self.quorum.timing().election_timeout_ms;
         if self.has_listed_voters() {
             let configured = self.config.read().election_timeout.unwrap_or_default();
             election_ms = election_ms.max(configured.as_millis() as u64);
         }
-        Duration::from_millis(call_timeout_for(election_ms))
-    }
-
-    /// Returns the timeout for the ballot of another voter in an election.
-    pub fn ballot_timeout(&self) -> Duration {
-        let call_ms = self.call_timeout().as_millis() as u64;
-        let shortfalls = self.elections.shortfalls.load(Ordering::Relaxed);
-        Duration::from_millis(ballot_timeout_for(call_ms, shortfalls))
+        call_timeout_for(election_ms)
     }
 
     /// Returns how long clients wait for a majority.

@@ -507,7 +507,7 @@ impl Elector {
             return None;
         }
 
-        let nomination = poll.nomination(cause);
+        let nomination = poll.nomination(cause, self.defeats);
         tracing::info!(epoch = %nomination.epoch, ?cause, delay_ms, "standing for election");
         let leader = self.peers.get(&facts.promised_to).and_then(Peer::stance);
         let has_yielded = cause == ElectionCause::Shutdown

@@ -2,9 +2,9 @@
 
 use super::facts::{Facts, TICK_MS};
 use super::notice::{Activity, Notice, Readiness, Stance};
-use super::peers::{Peer, Peers};
+use super::peers::{Peer, Peers, call_timeout_ms};
 use crate::Rule;
-use crate::quorum::Nomination;
+use crate::quorum::{Nomination, ballot_timeout_for};
 use crate::session::hearing::{Ailment, Stage};
 use std::cmp::Reverse;
 use tandem_proto::status::quorum::{
@@ -223,7 +223,7 @@ impl<'a> Poll<'a> {
     ///
     /// A leader that hands over is sealed first. A silent one is not asked: its lease is over, and the wait for its ballot
     /// would prolong a split vote.
-    pub(super) fn nomination(&self, cause: ElectionCause) -> Nomination<InstanceId> {
+    pub(super) fn nomination(&self, cause: ElectionCause, defeats: u32) -> Nomination<InstanceId> {
         let leader = &self.facts.promised_to;
         let first = (cause == ElectionCause::Shutdown).then(|| leader.clone());
         let heard = self
@@ -249,6 +249,7 @@ impl<'a> Poll<'a> {
             first,
             from,
             authority: self.authority(),
+            ballot_timeout_ms: ballot_timeout_for(call_timeout_ms(self.facts), defeats),
         }
     }
 

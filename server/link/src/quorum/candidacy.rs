@@ -24,12 +24,12 @@ pub fn call_timeout_for(election_timeout_ms: u64) -> u64 {
     election_timeout_ms.clamp(CALL_TIMEOUT_MS_MIN, CALL_TIMEOUT_MS_MAX)
 }
 
-/// Returns the timeout for a ballot in an election, after this many in a row have lacked a majority.
+/// Returns the timeout for a ballot in an election, after this many defeats in a row.
 ///
 /// A voter stores its promise before it answers, and each election needs a new one. With a fixed timeout, voters whose
 /// disks take longer than that would never elect.
-pub fn ballot_timeout_for(call_timeout_ms: u64, shortfalls: u32) -> u64 {
-    let factor = 2_u64.saturating_pow(shortfalls);
+pub(crate) fn ballot_timeout_for(call_timeout_ms: u64, defeats: u32) -> u64 {
+    let factor = 2_u64.saturating_pow(defeats);
     call_timeout_ms
         .saturating_mul(factor)
         .min(BALLOT_TIMEOUT_MS_MAX)
@@ -48,6 +48,8 @@ pub struct Nomination<A> {
     pub from: Vec<A>,
     /// The grounds on which the instance stands.
     pub authority: Authority,
+    /// Time after which an instance that was asked counts as silent.
+    pub ballot_timeout_ms: u64,
 }
 
 /// The answer to a request for a ballot.
@@ -345,6 +347,7 @@ mod tests {
             },
             first: None,
             from: vec!["b", "c"],
+            ballot_timeout_ms: CALL_TIMEOUT_MS_MIN,
             authority: Authority::Appointment,
         };
         let (mut candidacy, mut action) =

@@ -76,6 +76,7 @@ async fn answer(
                 first,
                 from,
                 authority,
+                ballot_timeout_ms: instance.call_timeout_ms(),
             };
             let turn = instance.promoting.lock().await;
             let records = promote(&server.as_node(), links, &turn, nomination, timeout).await?;

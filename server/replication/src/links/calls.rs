@@ -57,6 +57,7 @@ impl Links {
         target: &Target,
         to: &InstanceId,
         request: &Q,
+        limit: Duration,
     ) -> Result<A, CallFailure> {
         let call = Call {
             to: Some(to.clone()),
@@ -64,7 +65,7 @@ impl Links {
             ..card_only(&self.shared)
         };
         let asked = Box::pin(ask_at(&self.shared, target, &call));
-        let answer = within(self.shared.instance.call_timeout(), asked).await;
+        let answer = within(limit, asked).await;
         serde_json::from_str(&answer.map_err(failed)??).map_err(failed)
     }
 

@@ -6,7 +6,7 @@
 use super::charter::steer;
 use super::fitness::Fitness;
 use super::obstacle;
-use super::promotion::{COLLECT_TIMEOUT, PromotionError, cast_ballot, promote};
+use super::promotion::{COLLECT_TIMEOUT, cast_ballot, promote};
 use super::request::{Request, SealReply};
 use super::step_down::step_down;
 use crate::links::Links;
@@ -22,7 +22,7 @@ use tandem_instance::base::log_limiter::LogLimiter;
 use tandem_instance::base::machine::now;
 use tandem_instance::base::random::random_u64;
 use tandem_link::election::{Chore, Elector, Facts, Memory, Notice, Order, Reply, TICK_MS};
-use tandem_link::quorum::{Defeat, Nomination};
+use tandem_link::quorum::Nomination;
 use tandem_link::role::Role;
 use tandem_proto::status::quorum::Term;
 use tandem_proto::{Address, InstanceId, ServerId};
@@ -331,10 +331,6 @@ impl Driver {
                 tracing::info!(%error, "election lost");
             } else {
                 elections.won.fetch_add(1, Ordering::Relaxed);
-                elections.shortfalls.store(0, Ordering::Relaxed);
-            }
-            if matches!(outcome, Err(PromotionError::Defeat(Defeat::NoMajority(_)))) {
-                elections.shortfalls.fetch_add(1, Ordering::Relaxed);
             }
             Event::Stood {
                 has_won: outcome.is_ok(),
@@ -344,7 +340,6 @@ impl Driver {
 
     fn follow(&mut self, leader: &InstanceId, term: Term) {
         let instance = self.node.instance();
-        instance.elections.shortfalls.store(0, Ordering::Relaxed);
         let Some(address) = instance.neighbours.address_of(leader) else {
             tracing::debug!(%leader, "the address of the primary is unknown");
             return;

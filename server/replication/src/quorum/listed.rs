@@ -12,6 +12,7 @@ use crate::links::Links;
 use crate::node::Node;
 use crate::peers::Port;
 use std::sync::Arc;
+use tandem_instance::Instance;
 use tandem_instance::caller::call;
 use tandem_instance::identity::Target;
 use tandem_link::neighbours::Neighbours;
@@ -252,7 +253,7 @@ impl Roll {
     ) -> Result<Promoted, PromotionError> {
         let quorum = &node.instance().quorum;
         let version = quorum.former_voters().map_or(1, |it| it.version + 1);
-        let nomination = self.nominate(quorum.id(), epoch, version, initiative);
+        let nomination = self.nominate(node.instance(), epoch, version, initiative);
         let nomination =
             nomination.map_err(|text| Defeat::NoMajority(self.with_errors(text, links)))?;
         if matches!(nomination.authority, Authority::Force | Authority::Waiver) {
@@ -266,14 +267,15 @@ impl Roll {
         Ok(Promoted { records, is_waived })
     }
 
-    /// Returns the order to promote the instance with this id, or why it cannot be promoted.
+    /// Returns the order to promote this instance, or why it cannot be promoted.
     fn nominate(
         &self,
-        own_id: &InstanceId,
+        instance: &Instance,
         epoch: Epoch,
         version: u64,
         initiative: Initiative,
     ) -> Result<Nomination<Voter>, String> {
+        let own_id = instance.quorum.id();
         let Some((_, own)) = self.answers().find(|(_, it)| it.instance_id == *own_id) else {
             return Err(NOT_LISTED.to_owned());
         };
@@ -323,6 +325,7 @@ impl Roll {
             voters,
             from: from.collect(),
             first,
+            ballot_timeout_ms: instance.call_timeout_ms(),
         })
     }
 
@@ -418,7 +421,7 @@ async fn repoint(
     let instance = &links.shared.instance;
     let request = Request::Follow(term, primary.clone());
     let called = links
-        .call_at::<_, ()>(&at, &status.instance_id, &request)
+        .call_at::<_, ()>(&at, &status.instance_id, &request, instance.call_timeout())
         .await;
     if called.is_ok() || accepts_calls(&status, &instance.meta().cluster_id) {
         return;

@@ -65,30 +65,28 @@ impl Voter {
     }
 
     /// Asks the voter for its ballot.
-    async fn ask(&self, node: &dyn Node, term: Term) -> Answer {
+    async fn ask(&self, node: &dyn Node, term: Term, limit: Duration) -> Answer {
+        let caller_of = |target: &Target| Caller::new(target.clone(), None);
         match self {
-            Self::At(target) => ask_by_command(node, Caller::new(target.clone(), None), term).await,
+            Self::At(target) => ask_by_command(node, caller_of(target), term, limit).await,
             Self::Remembered(id, target) => {
-                let mut caller = Caller::new(target.clone(), None);
-                match caller
-                    .status(node.instance(), node.instance().call_timeout())
-                    .await
-                {
+                let mut caller = caller_of(target);
+                match caller.status(node.instance(), limit).await {
                     Ok(Some(status)) if status.instance_id == *id => {
-                        ask_by_command(node, caller, term).await
+                        ask_by_command(node, caller, term, limit).await
                     }
                     _ => Answer::Silent,
                 }
             }
             Self::Listed(id, target) => {
-                let reply = ask_listed(node, id, target, term).await;
+                let reply = ask_listed(node, id, target, term, limit).await;
                 reply.map_or(Answer::Silent, |it| answer_of(id, it))
             }
-            Self::Newcomer(id, target) => match ask_listed(node, id, target, term).await {
+            Self::Newcomer(id, target) => match ask_listed(node, id, target, term, limit).await {
                 Some(reply) => answer_of(id, reply),
-                None => ask_by_command(node, Caller::new(target.clone(), None), term).await,
+                None => ask_by_command(node, caller_of(target), term, limit).await,
             },
-            Self::Known(id) => ask_by_call(node, id, term).await,
+            Self::Known(id) => ask_by_call(node, id, term, limit).await,
         }
     }
 }
@@ -132,15 +130,12 @@ async fn seal(
     Ok((Ballot { run, ..ballot }, leaving))
 }
 
-async fn ask_by_call(node: &dyn Node, id: &InstanceId, term: Term) -> Answer {
+async fn ask_by_call(node: &dyn Node, id: &InstanceId, term: Term, limit: Duration) -> Answer {
     let Some(links) = node.links() else {
         return Answer::Silent;
     };
     let request = Request::Seal(term);
-    match links
-        .call::<_, SealReply>(id, &request, node.instance().ballot_timeout())
-        .await
-    {
+    match links.call::<_, SealReply>(id, &request, limit).await {
         Ok(reply) => answer_of(id, reply),
         Err(error) => {
             tracing::info!(voter = %id, %error, "no ballot");
@@ -155,9 +150,10 @@ async fn ask_listed(
     id: &InstanceId,
     at: &Target,
     term: Term,
+    limit: Duration,
 ) -> Option<SealReply> {
     node.links()?
-        .call_at(at, id, &Request::Seal(term))
+        .call_at(at, id, &Request::Seal(term), limit)
         .await
         .ok()
 }
@@ -172,7 +168,12 @@ fn answer_of(id: &InstanceId, reply: SealReply) -> Answer {
     }
 }
 
-async fn ask_by_command(node: &dyn Node, mut caller: Caller, term: Term) -> Answer {
+async fn ask_by_command(
+    node: &dyn Node,
+    mut caller: Caller,
+    term: Term,
+    limit: Duration,
+) -> Answer {
     let meta = node.instance().meta();
     let command = AdminCommand::Quorum(QuorumCommand::Seal {
         term,
@@ -180,11 +181,7 @@ async fn ask_by_command(node: &dyn Node, mut caller: Caller, term: Term) -> Answ
         server_id: meta.server_id,
     });
     let reply = caller
-        .call(
-            node.instance(),
-            &command.to_args(),
-            node.instance().call_timeout(),
-        )
+        .call(node.instance(), &command.to_args(), limit)
         .await;
     let reply = match reply {
         Ok(reply) => reply,
@@ -221,6 +218,7 @@ pub async fn promote(
         epoch: nomination.epoch,
         voters: nomination.voters,
         authority: nomination.authority,
+        ballot_timeout_ms: nomination.ballot_timeout_ms,
         first: nomination.first.map(Into::into),
         from: nomination.from.into_iter().map(Into::into).collect(),
     };
@@ -236,6 +234,7 @@ async fn stand(
 ) -> Result<u64, PromotionError> {
     let instance = &**node.instance();
     let role = &instance.role;
+    let ballot_timeout = Duration::from_millis(nomination.ballot_timeout_ms);
     let Some((mut candidacy, mut action)) = role.stand(instance, nomination)? else {
         return Ok(0);
     };
@@ -253,7 +252,7 @@ async fn stand(
                     let node = Arc::clone(node);
                     let sender = sender.clone();
                     tokio::spawn(boxed(async move {
-                        let answer = voter.ask(&*node, term).await;
+                        let answer = voter.ask(&*node, term, ballot_timeout).await;
                         drop(sender.send((voter, answer)));
                     }));
                 }

@@ -145,6 +145,7 @@ async fn resume(node: &Arc<dyn Node>, links: &Arc<Links>) -> Result<(), Promotio
                 authority: Authority::Appointment,
                 first: None,
                 from,
+                ballot_timeout_ms: instance.call_timeout_ms(),
             };
             promote(node, links, turn, nomination, COLLECT_TIMEOUT)
                 .await

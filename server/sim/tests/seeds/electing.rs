@@ -133,6 +133,7 @@ impl World {
                     from: named.from.iter().filter_map(find).collect(),
                     voters: named.voters,
                     authority: named.authority,
+                    ballot_timeout_ms: named.ballot_timeout_ms,
                 };
                 self.note_candidacy(at, nomination.epoch);
                 match self.stand(at, nomination, Motive::Election) {

@@ -203,10 +203,9 @@ impl World {
             Action::Ask(voters) => {
                 for &voter in voters {
                     let seal = Command::Seal(term, self.name(at));
-                    promotion.asked.push((
-                        voter,
-                        self.call((at, voter), vec![seal], CALL_TIMEOUT_MS_MIN),
-                    ));
+                    let timeout_ms = promotion.nomination.ballot_timeout_ms;
+                    let call = self.call((at, voter), vec![seal], timeout_ms);
+                    promotion.asked.push((voter, call));
                 }
             }
             Action::Collect(sources) => {
@@ -255,6 +254,7 @@ impl World {
                     first: None,
                     from,
                     authority: Authority::Appointment,
+                    ballot_timeout_ms: CALL_TIMEOUT_MS_MIN,
                 };
                 failure = self.stand(at, nomination, Motive::Resumption).err();
             }

@@ -8,7 +8,7 @@ use crate::settings::{ElectionSettings, QuorumSettings, Settings};
 use crate::unrest::Channel;
 use crate::world::World;
 use std::path::Path;
-use tandem_link::quorum::{Barrier, Passage};
+use tandem_link::quorum::{Barrier, CALL_TIMEOUT_MS_MIN, Passage};
 use tandem_link::role::Role;
 use tandem_link::{Frontier, FullMode};
 use tandem_proto::status::quorum::{Authority, Voters};
@@ -36,6 +36,7 @@ fn elect(world: &mut World, at: usize, epoch: u64) {
             earlier: Vec::new(),
         },
         first: None,
+        ballot_timeout_ms: CALL_TIMEOUT_MS_MIN,
         from: all.filter(|it| *it != at).collect(),
         authority: Authority::Appointment,
     };

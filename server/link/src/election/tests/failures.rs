@@ -178,6 +178,18 @@ fn a_split_vote_is_not_repeated() {
 }
 
 #[test]
+fn candidates_wait_longer_until_slow_ballots_arrive() {
+    let mut group = Group::of_three();
+    group.ballot_ms = 6_000;
+    group.all[A].process = Process::Dead;
+    group.run(20_000);
+    let winner = group.leader().expect("a leader");
+    // It has waited for one, two, four and eight seconds.
+    let candidacies = group.candidates.iter().filter(|at| **at == winner);
+    assert_eq!(candidacies.count(), 4);
+}
+
+#[test]
 fn half_of_the_voters_do_not_stand() {
     let mut group = Group::new(4, |_| {});
     for (one, other) in [(A, C), (A, D), (B, C), (B, D)] {

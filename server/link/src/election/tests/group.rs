@@ -47,6 +47,8 @@ pub(super) struct Instance {
     saved: Memory,
     /// The term for which it stands, and when it has collected.
     candidacy: Option<(Term, u64)>,
+    /// Whether that candidacy gives up before the ballots arrive.
+    misses_ballots: bool,
     /// The calls that get no answer, with their deadlines.
     lost_calls: Vec<(InstanceId, u64)>,
 }
@@ -57,6 +59,8 @@ pub(super) struct Group {
     pub(super) now_ms: u64,
     /// Senders and recipients between which nothing arrives.
     pub(super) cuts: Vec<(usize, usize)>,
+    /// Shortest timeout within which a ballot arrives.
+    pub(super) ballot_ms: u64,
     pub(super) collect_ms: u64,
     pub(super) calls: usize,
     /// The instances that have stood by themselves, in order.
@@ -94,6 +98,7 @@ impl Group {
                 source: Some(A),
                 saved: Memory::default(),
                 candidacy: None,
+                misses_ballots: false,
                 lost_calls: Vec::new(),
             });
             group.promise(at, term(1, 0), A);
@@ -245,6 +250,7 @@ impl Group {
                 Order::Stand(nomination) => {
                     self.candidates.push(at);
                     self.stand(at, nomination.epoch);
+                    self.all[at].misses_ballots = nomination.ballot_timeout_ms < self.ballot_ms;
                 }
                 Order::Follow { leader, term } => {
                     let it = &mut self.all[at];
@@ -304,6 +310,9 @@ impl Group {
             return;
         }
         let it = &mut self.all[at];
+        if std::mem::take(&mut it.misses_ballots) {
+            ballots.retain(|ballot| ballot.id == id(at));
+        }
         let mandate = Mandate::new(
             Authority::Appointment,
             &it.facts.charter().unwrap().voters,
