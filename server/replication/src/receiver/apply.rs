@@ -81,10 +81,10 @@ pub(crate) fn withheld_by(welcome: &Welcome) -> BTreeMap<StoredDatabase, Refusal
 
 /// Returns how long a session whose merges wait for replicas sleeps before it looks again.
 fn poll_period(session: &ReceiverSession) -> Duration {
-    if session.is_postponed() {
-        POSTPONED_POLL_PERIOD
-    } else {
+    if session.may_switch_soon() {
         REPLICAS_POLL_PERIOD
+    } else {
+        POSTPONED_POLL_PERIOD
     }
 }
 

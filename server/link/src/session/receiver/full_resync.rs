@@ -229,9 +229,8 @@ impl ReceiverSession {
             .map(|(number, _)| number)
     }
 
-    fn waiting_databases(&self) -> impl Iterator<Item = StoredDatabase> {
-        let waiting = self.resyncs().filter(|(_, it)| it.waits_since_ms.is_some());
-        waiting.map(|(number, _)| number)
+    fn waiting_merges(&self) -> impl Iterator<Item = (StoredDatabase, &Resync)> {
+        self.resyncs().filter(|(_, it)| it.waits_since_ms.is_some())
     }
 
     /// Whether [`work_off_backlog`](Self::work_off_backlog) has to be called while no message arrives.
@@ -242,13 +241,12 @@ impl ReceiverSession {
     /// Whether a merge waits for replicas, so that [`work_off_backlog`](Self::work_off_backlog) has to be called every
     /// few milliseconds.
     pub fn awaits_replicas(&self) -> bool {
-        self.waiting_databases().next().is_some()
+        self.waiting_merges().next().is_some()
     }
 
-    /// Whether all merges that wait for replicas are postponed, which can last for minutes.
-    pub fn is_postponed(&self) -> bool {
-        let mut waiting = self.resyncs().filter(|(_, it)| it.waits_since_ms.is_some());
-        waiting.all(|(_, it)| it.is_postponed)
+    /// Whether such a merge switches as soon as they are ready. A postponed one can wait for minutes.
+    pub fn may_switch_soon(&self) -> bool {
+        self.waiting_merges().any(|(_, it)| !it.is_postponed)
     }
 
     /// Applies some of the data that has arrived during a scan, and switches if that is due. Otherwise like
@@ -259,7 +257,7 @@ impl ReceiverSession {
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
-        let mut numbers: BTreeSet<_> = self.waiting_databases().collect();
+        let mut numbers: BTreeSet<_> = self.waiting_merges().map(|(number, _)| number).collect();
         numbers.extend(self.database_with_backlog());
         self.step(host, now, out, |session, out| {
             (numbers.into_iter()).try_for_each(|number| session.catch_up(host, number, 0, now, out))
