@@ -88,6 +88,10 @@ async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
             tracing::debug!(%error, "failed to update the partitions");
         }
         let layout = instance.shards.layout();
+        if layout.as_deref().is_some_and(shards::arrive::awaits_sync) {
+            // With `appendfsync no`, the next sync could be arbitrarily far away.
+            instance.syncer.request();
+        }
         let wanted = layout.iter().flat_map(|it| wanted_pulls(&shared, it));
         pulls.follow(wanted, |(id, source, _)| {
             arrive::run(Arc::clone(&server), Arc::clone(&shared), id, source)

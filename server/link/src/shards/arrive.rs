@@ -28,6 +28,14 @@ pub fn obstacle(member: &dyn Member, database: &Database) -> Option<String> {
     member.group().straggler(database)
 }
 
+/// Whether this shard serves a partition whose move is not recorded yet. That waits until it is on disk.
+pub fn awaits_sync(layout: &Layout) -> bool {
+    layout.entries().any(|(number, entry)| {
+        let is_here = matches!(layout.places[number.index()], Place::Here { .. });
+        is_here && entry.to == Some(layout.assignment.shard)
+    })
+}
+
 /// Describes the moves to this shard, if this is a master. The caller knows why a copy waits.
 pub(super) fn report(member: &dyn Member, layout: &Layout) -> BTreeMap<u32, Arrival> {
     let mut arrivals = BTreeMap::new();

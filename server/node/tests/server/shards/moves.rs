@@ -151,6 +151,18 @@ fn a_partition_travels_between_a_pair_and_a_single_master() {
 }
 
 #[test]
+fn a_move_completes_although_the_new_shard_leaves_syncs_to_the_kernel() {
+    let old = Site::start(&words("1"));
+    let new = Site::start(&[&words("2")[..], &["--appendfsync", "no"]].concat());
+    let mut cluster = Cluster::new(&[&old, &new]);
+    let key = key_of(0);
+    old.client().ok(&["SET", &key, "kept"]);
+
+    cluster.relocate(0, ShardId(1));
+    assert_eq!(new.client().text(&["GET", &key]), "kept");
+}
+
+#[test]
 fn a_partition_that_has_left_is_refused_with_the_old_map_after_a_restart_and_a_failover() {
     let ([mut primary, mut replica], mut other) = (with_replica("1"), Site::start(&words("2")));
     let (mut cluster, key) = (Cluster::new(&[&primary, &other]), key_of(0));
