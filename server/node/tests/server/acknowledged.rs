@@ -1,7 +1,7 @@
 //! No write is acknowledged before it is in the log.
 
 use crate::gate::Gate;
-use crate::quorum::group_on;
+use crate::quorum::{NEVER_RESTING, group_on};
 use crate::support::{Client, Site, converged, simple, until, wait_for_replica};
 use std::io::{ErrorKind, Read as _};
 use std::time::Duration;
@@ -112,8 +112,7 @@ fn an_offloaded_command_does_not_release_earlier_replies() {
 fn voters_acknowledge_writes_while_they_sync_the_system_database() {
     let gate = Gate::default();
     let machines = [Machine::default(), gate.machine(), gate.machine()];
-    // With `everysec`, a stall of the test would let the group rest, and writes would then need a sync.
-    let [primary, second, third] = group_on(&["--appendfsync", "no"], &machines);
+    let [primary, second, third] = group_on(NEVER_RESTING, &machines);
     let mut client = primary.client();
     // The creation of a database does need a sync.
     client.ok(&["ACL", "SETUSER", "first"]);

@@ -21,6 +21,10 @@ struct State {
     replace_delay: Duration,
     /// Number of blocked calls.
     waiting: usize,
+    /// Number of calls that have come to the gate.
+    arrived: u64,
+    /// Number of the first calls that pass even if they are held.
+    admitted: u64,
     /// Number of writes that succeed before the disk is full, or `None` for no limit.
     room: Option<usize>,
     /// The free space that is reported, or `None` for no limit.
@@ -81,6 +85,18 @@ impl Gate {
         self.0.0.lock().waiting > 0
     }
 
+    /// Lets the calls pass that began before an event, and returns whether that has happened. Later calls stay held.
+    pub(crate) fn admit_until(&self, has_happened: impl FnOnce() -> bool) -> bool {
+        let (state, signal) = &*self.0;
+        let arrived = state.lock().arrived;
+        if has_happened() {
+            return true;
+        }
+        state.lock().admitted = arrived;
+        signal.notify_all();
+        false
+    }
+
     /// Releases the blocked calls. The disk is full after `room` more writes.
     pub(crate) fn open(&self, room: Option<usize>) {
         let (state, signal) = &*self.0;
@@ -95,8 +111,11 @@ impl Gate {
     fn pass(&self, path: &Path, held: impl Fn(&State) -> Option<&'static str>) {
         let (state, signal) = &*self.0;
         let mut state = state.lock();
+        state.arrived += 1;
+        let number = state.arrived;
+        let is_in_path = |part| path.display().to_string().contains(part);
         state.waiting += 1;
-        while held(&state).is_some_and(|part| path.display().to_string().contains(part)) {
+        while number > state.admitted && held(&state).is_some_and(is_in_path) {
             signal.wait(&mut state);
         }
         state.waiting -= 1;

@@ -17,6 +17,8 @@ pub(crate) const PAUSED: &[&str] = &["--election-timeout", "0"];
 pub(crate) const PATIENT: &[&str] = &["--quorum-timeout", "15000"];
 /// A `quorum-timeout` for the tests that wait for it. A stall of the machine can exceed it.
 pub(crate) const IMPATIENT: &[&str] = &["--quorum-timeout", "1500"];
+/// For a test that holds syncs. With `everysec`, an idle group begins to rest, and its next writes need a sync.
+pub(crate) const NEVER_RESTING: &[&str] = &["--appendfsync", "no"];
 
 /// Starts three [`PATIENT`] voters whose elections are paused. The first is the primary.
 pub(crate) fn group(words: &[&str]) -> [Site; 3] {

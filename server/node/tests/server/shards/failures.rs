@@ -8,6 +8,7 @@ use crate::support::{Site, converged, until};
 use group::{Group, Kind};
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::num::NonZeroU32;
 use tandem_link::shards::Marks;
 use tandem_proto::shards::{ArrivalPhase, Partition};
 use tandem_proto::value::Value;
@@ -97,25 +98,12 @@ impl World {
                 writers.await_write(from);
                 self.cluster.await_phase(0, ArrivalPhase::Copying);
             }
-            Phase::Switching if old.kind == Kind::Quorum => {
-                // The primary syncs between `Intent`, which its replicas have to sync, and `Leave`.
-                old.hosts[0].gate.hold_syncs(FILES);
-                self.cluster.order(0, to);
-                let intent = Marks::of("test").intent(self.entry().moves + 1, to);
-                for host in &old.hosts[1..] {
-                    let database = host.site.database(StoredDatabase(0));
-                    until("the replica has Intent", || {
-                        intent.is_in(&database.commit().history)
-                    });
-                    database.sync().expect("a sync");
-                    host.gate.hold_syncs(FILES);
-                }
-                old.hosts[0].gate.open(None);
-                self.cluster.await_phase(0, ArrivalPhase::Switching);
-            }
             Phase::Switching => {
                 old.other_gates().for_each(|it| it.hold_syncs(FILES));
                 self.cluster.order(0, to);
+                if old.kind == Kind::Quorum {
+                    self.admit_syncs_before_leave();
+                }
                 self.cluster.await_phase(0, ArrivalPhase::Switching);
             }
             Phase::Serving => {
@@ -129,6 +117,18 @@ impl World {
                 self.record_move();
             }
         }
+    }
+
+    /// A quorum writes `Leave` only when its replicas have synced `Intent`, and some of the writes after it.
+    fn admit_syncs_before_leave(&self) {
+        let (from, to) = self.route();
+        let old = self.group(from);
+        let leave = Marks::of("test").leave(self.entry().moves + 1, to, NonZeroU32::MIN);
+        let database = old.primary().database(StoredDatabase(0));
+        let has_leave = || leave.is_in(&database.commit().history);
+        until("the primary has written Leave", || {
+            old.other_gates().any(|it| it.admit_until(has_leave))
+        });
     }
 
     /// Waits for the ordered move, and records it in the map.

@@ -1,7 +1,7 @@
 //! The instances of a shard, on simulated machines that can fail.
 
 use crate::gate::Gate;
-use crate::quorum::{Boot, IMPATIENT, await_voters, group_on};
+use crate::quorum::{Boot, IMPATIENT, NEVER_RESTING, await_voters, group_on};
 use crate::shards::{SHARD, words};
 use crate::support::{Site, pair_on, until, wait_for_replica};
 use std::sync::Arc;
@@ -79,7 +79,10 @@ impl Group {
         let [first, second, _] = machines.clone();
         let server_id = (10 + shard.0).to_string();
         let sites: Vec<Site> = match kind {
-            Kind::Quorum => group_on(&[IMPATIENT, &words(&server_id)].concat(), &machines).into(),
+            Kind::Quorum => {
+                let words = [IMPATIENT, NEVER_RESTING, &words(&server_id)].concat();
+                group_on(&words, &machines).into()
+            }
             Kind::Async => {
                 let [mut primary, mut replica] =
                     [(); 2].map(|()| Site::prepare(&words(&server_id)));
