@@ -47,34 +47,18 @@ struct Shared {
     acknowledged: AtomicU64,
     /// The number of acknowledged writes that a story waits for.
     awaited: AtomicU64,
-    trouble: Mutex<Trouble>,
+    /// The gaps of all writers. They are shared so that a wait that fails can show them.
+    gaps: Mutex<Vec<Gap>>,
+    last_error: Mutex<Option<String>>,
 }
 
-/// What has held the writers up. It tells slow writes from refused ones when a wait ends in vain.
-#[derive(Debug, Default)]
-struct Trouble {
-    /// Number of acknowledgements that took at least [`GAP_MIN`].
-    gaps: u64,
-    longest_gap: Duration,
-    failures: u64,
-    last_failure: String,
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Shared {
-    fn trouble(&self) -> MutexGuard<'_, Trouble> {
-        self.trouble.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn note_gap(&self, length: Duration) {
-        let mut trouble = self.trouble();
-        trouble.gaps += 1;
-        trouble.longest_gap = trouble.longest_gap.max(length);
-    }
-
     fn note_failure(&self, error: &dyn std::fmt::Display) {
-        let mut trouble = self.trouble();
-        trouble.failures += 1;
-        trouble.last_failure = error.to_string();
+        *lock(&self.last_error) = Some(format!("{} {error}", timestamp()));
     }
 
     fn pause(&self, pace: Pace) -> Duration {
@@ -136,8 +120,13 @@ impl Writers {
 
     fn describe(&self, wanted: u64) -> String {
         let acknowledged = self.acknowledged();
-        let trouble = self.shared.trouble();
-        format!("the wait for {wanted} writes, with {acknowledged} acknowledged and {trouble:?}")
+        let gaps = lock(&self.shared.gaps);
+        let longest = gaps.iter().map(|gap| gap.length).max().unwrap_or_default();
+        format!(
+            "the wait for {wanted} writes, with {acknowledged} acknowledged, {} gaps of up to {longest:?}, and the last error {:?}",
+            gaps.len(),
+            lock(&self.shared.last_error),
+        )
     }
 
     /// Stops the writers and returns their ledger.
@@ -147,6 +136,8 @@ impl Writers {
         for thread in self.threads.drain(..) {
             ledger.merge(thread.join().map_err(|_| anyhow!("a writer panicked"))?);
         }
+        ledger.gaps = std::mem::take(&mut lock(&self.shared.gaps));
+        ledger.gaps.sort_by_key(|gap| gap.from);
         Ok(ledger)
     }
 }
@@ -202,8 +193,7 @@ fn write_until_refused(
         shared.acknowledged.fetch_add(1, Ordering::Relaxed);
         let length = last.elapsed();
         if length >= GAP_MIN {
-            shared.note_gap(length);
-            ledger.gaps.push(Gap {
+            lock(&shared.gaps).push(Gap {
                 from: *last,
                 length,
             });

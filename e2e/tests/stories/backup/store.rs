@@ -101,18 +101,18 @@ impl Store {
 
     /// Returns the files of a directory store.
     pub(super) fn files(&self) -> Result<Vec<PathBuf>> {
-        let (mut folders, mut all) = (vec![self.directory.path().join("store")], Vec::new());
+        let mut folders = vec![self.directory.path().join("store")];
+        let mut all = Vec::new();
         while let Some(folder) = folders.pop() {
             for path in std::fs::read_dir(folder)?
                 .flatten()
                 .map(|entry| entry.path())
             {
                 if path.is_dir() {
-                    &mut folders
+                    folders.push(path);
                 } else {
-                    &mut all
+                    all.push(path);
                 }
-                .push(path);
             }
         }
         Ok(all)
@@ -120,7 +120,8 @@ impl Store {
 
     /// Returns the chunks of a directory store, oldest first.
     pub(super) fn chunks(&self) -> Result<Vec<PathBuf>> {
-        let (mut all, log) = (self.files()?, self.directory.path().join("store/log"));
+        let log = self.directory.path().join("store/log");
+        let mut all = self.files()?;
         all.retain(|path| path.starts_with(&log));
         all.retain(|path| path.extension().is_some_and(|end| end == "lz4"));
         all.sort();
@@ -145,12 +146,11 @@ pub(crate) fn moment() -> Timestamp {
 
 /// Waits until the archive can restore the present, from a backup that ended after `after`.
 pub(crate) fn wait_for_archive(at: Instance, after: Timestamp) -> Result<()> {
-    let (after_ms, now_ms) = (
-        after.as_millisecond() as u64,
-        moment().as_millisecond() as u64,
-    );
+    let after_ms = after.as_millisecond() as u64;
+    let now_ms = moment().as_millisecond() as u64;
+    let mut is_written = false;
     // Without a write, the next chunk can be half a minute away.
-    let (mut write, mut is_written) = (redis::pipe(), false);
+    let mut write = redis::pipe();
     write.cmd("SELECT").arg(9).set("tick", 1).del("tick");
     wait_for("the archive to reach the present", TIMEOUT, || {
         if !is_written {
