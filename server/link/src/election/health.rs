@@ -89,6 +89,7 @@ impl Health {
     /// long as that takes. Voters that merely answer count for a limited time, in which they can open their links.
     /// That time begins again while a large write holds a database, here or on a voter. It also does while the write is
     /// on its way over open links: reading, checking and decoding it take no lock, and the beacons wait behind it.
+    /// A winner accepts no link before it has stored its promotion, so that time does not count either.
     fn is_isolated(
         &mut self,
         facts: &Facts,
@@ -132,7 +133,9 @@ impl Health {
             .filter_map(|it| it.heard_within(facts, limit_ms));
         let is_sending =
             office.uncommitted_bytes >= LARGE_WRITE_BYTES && voters.has_majorities(is_voting);
-        let is_busy = is_sending || !facts.busy.is_empty() || heard.any(|it| it.is_busy);
+        let is_storing = !office.is_open && facts.vitals.is_promoting;
+        let is_busy =
+            is_sending || is_storing || !facts.busy.is_empty() || heard.any(|it| it.is_busy);
         if is_busy && now.since(supported_ms) < BUSY_MS_MAX {
             self.reachable_ms = None;
         }

@@ -190,6 +190,21 @@ fn candidates_wait_longer_until_slow_ballots_arrive() {
 }
 
 #[test]
+fn the_time_for_the_links_of_a_winner_begins_when_it_has_stored_its_promotion() {
+    let mut group = Group::new(5, |_| {});
+    group.all[A].process = Process::Dead;
+    for it in &mut group.all {
+        it.linked_ms = group.now_ms + 5_000;
+    }
+    group.run(500);
+    group.all[B].facts.vitals.is_promoting = true;
+    group.run(2_500);
+    group.all[B].facts.vitals.is_promoting = false;
+    group.run(3_000);
+    assert_only_candidate_leads(&group, B);
+}
+
+#[test]
 fn half_of_the_voters_do_not_stand() {
     let mut group = Group::new(4, |_| {});
     for (one, other) in [(A, C), (A, D), (B, C), (B, D)] {

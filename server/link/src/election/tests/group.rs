@@ -41,6 +41,8 @@ pub(super) struct Instance {
     pub(super) facts: Facts,
     pub(super) elector: Elector,
     pub(super) process: Process,
+    /// Time before which it cannot open a link.
+    pub(super) linked_ms: u64,
     /// Time before which it cannot catch up on a new link.
     pub(super) filled_ms: u64,
     source: Option<usize>,
@@ -94,6 +96,7 @@ impl Group {
                 elector: Elector::new(&Facts::default(), Memory::default(), at as u64),
                 facts,
                 process: Process::Running,
+                linked_ms: 0,
                 filled_ms: 0,
                 source: Some(A),
                 saved: Memory::default(),
@@ -354,7 +357,7 @@ impl Group {
         if !self.reaches(source, at) || (link.is_none() && !self.reaches(at, source)) {
             return;
         }
-        if !self.all[source].facts.busy.is_empty() {
+        if !self.all[source].facts.busy.is_empty() || self.now_ms < self.all[at].linked_ms {
             return;
         }
         let led = self.all[source].facts.office.as_ref().map(|it| it.term);
