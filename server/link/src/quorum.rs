@@ -43,7 +43,8 @@ mod tally;
 pub use barrier::{Barrier, Passage};
 pub(crate) use candidacy::ballot_timeout_for;
 pub use candidacy::{
-    Action, Answer, CALL_TIMEOUT_MS_MIN, Candidacy, Defeat, Event, Nomination, call_timeout_for,
+    Action, Answer, CALL_TIMEOUT_MS_MIN, Candidacy, Defeat, Event, Nomination,
+    ORDERED_BALLOT_TIMEOUT_MS, call_timeout_for,
 };
 pub(crate) use leader::{Holding, VoterReport};
 pub use lease::Lease;

@@ -16,7 +16,9 @@ use tandem_proto::{Code, Epoch, InstanceId, Refusal};
 /// Bounds of the timeout for the answer of another voter.
 pub const CALL_TIMEOUT_MS_MIN: u64 = 1_000;
 const CALL_TIMEOUT_MS_MAX: u64 = 5_000;
-/// Longest timeout for a ballot. The other voters give a candidate up after 30 seconds.
+/// Timeout for a ballot in a promotion that is ordered. It has one attempt, and even a late ballot deposes the primary.
+pub const ORDERED_BALLOT_TIMEOUT_MS: u64 = CALL_TIMEOUT_MS_MAX;
+/// Longest timeout for a ballot in an election. The other voters give a candidate up after 30 seconds.
 const BALLOT_TIMEOUT_MS_MAX: u64 = 20_000;
 
 /// Returns the timeout for the answer of another voter, such as a ballot, in a group with this election timeout.

@@ -5,8 +5,7 @@ use crate::state::server::Server;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Instant;
-use tandem_link::quorum::Gate;
-use tandem_link::quorum::Nomination;
+use tandem_link::quorum::{Gate, Nomination, ORDERED_BALLOT_TIMEOUT_MS};
 use tandem_proto::Epoch;
 use tandem_proto::admin::QuorumCommand;
 use tandem_proto::status::quorum::Authority;
@@ -76,7 +75,7 @@ async fn answer(
                 first,
                 from,
                 authority,
-                ballot_timeout_ms: instance.call_timeout_ms(),
+                ballot_timeout_ms: ORDERED_BALLOT_TIMEOUT_MS,
             };
             let turn = instance.promoting.lock().await;
             let records = promote(&server.as_node(), links, &turn, nomination, timeout).await?;

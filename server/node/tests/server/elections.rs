@@ -276,11 +276,9 @@ fn a_candidate_whose_disk_hangs_is_replaced_as_unfit() {
     assert_continues(winner);
 }
 
-#[test]
-#[ignore = "long"]
-fn voters_elect_although_a_promise_takes_longer_than_a_call_may() {
-    let gate = Gate::default();
-    let mut sites = [(); 3].map(|()| Site::prepare(&[]));
+/// Starts three voters whose disks are behind this gate. The first is the primary, and has a key.
+fn start_behind(gate: &Gate, words: &[&str]) -> [Site; 3] {
+    let mut sites = [(); 3].map(|()| Site::prepare(words));
     list_voters(&mut sites);
     for site in &mut sites {
         site.begin_on(gate.machine());
@@ -288,9 +286,32 @@ fn voters_elect_although_a_promise_takes_longer_than_a_call_may() {
     let primary = await_group(&sites);
     sites.swap(0, primary);
     sites[0].client().ok(&["SET", "key", "1"]);
+    sites
+}
 
-    // A promise is stored twice, and the default timeout of a call is one second.
-    gate.delay_replacing(Duration::from_millis(800));
+/// A promise is stored twice, and the default timeout of a call is one second.
+const SLOW_REPLACEMENT: Duration = Duration::from_millis(800);
+
+#[test]
+#[ignore = "long"]
+fn a_command_promotes_although_a_promise_takes_longer_than_a_call_may() {
+    let gate = Gate::default();
+    let sites = start_behind(&gate, &["--election-timeout", "0"]);
+    gate.delay_replacing(SLOW_REPLACEMENT);
+    until("the promotion succeeds", || {
+        sites[1].client().line("REPLICAOF NO ONE") == "OK"
+    });
+    gate.delay_replacing(Duration::ZERO);
+    assert_eq!(await_primary(&sites), 1);
+    assert_continues(&sites[1]);
+}
+
+#[test]
+#[ignore = "long"]
+fn voters_elect_although_a_promise_takes_longer_than_a_call_may() {
+    let gate = Gate::default();
+    let mut sites = start_behind(&gate, &[]);
+    gate.delay_replacing(SLOW_REPLACEMENT);
     sites[0].end();
     let survivors = &sites[1..];
     until_within(3 * TIMEOUT, "a primary is elected", || {

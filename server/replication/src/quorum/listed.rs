@@ -12,11 +12,10 @@ use crate::links::Links;
 use crate::node::Node;
 use crate::peers::Port;
 use std::sync::Arc;
-use tandem_instance::Instance;
 use tandem_instance::caller::call;
 use tandem_instance::identity::Target;
 use tandem_link::neighbours::Neighbours;
-use tandem_link::quorum::{Defeat, Nomination, QuorumError};
+use tandem_link::quorum::{Defeat, Nomination, ORDERED_BALLOT_TIMEOUT_MS, QuorumError};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::quorum::{
     Authority, Ballot, Mandate, Seats, Term, Voters, are_same_seats, majority_of,
@@ -253,7 +252,7 @@ impl Roll {
     ) -> Result<Promoted, PromotionError> {
         let quorum = &node.instance().quorum;
         let version = quorum.former_voters().map_or(1, |it| it.version + 1);
-        let nomination = self.nominate(node.instance(), epoch, version, initiative);
+        let nomination = self.nominate(quorum.id(), epoch, version, initiative);
         let nomination =
             nomination.map_err(|text| Defeat::NoMajority(self.with_errors(text, links)))?;
         if matches!(nomination.authority, Authority::Force | Authority::Waiver) {
@@ -267,15 +266,14 @@ impl Roll {
         Ok(Promoted { records, is_waived })
     }
 
-    /// Returns the order to promote this instance, or why it cannot be promoted.
+    /// Returns the order to promote the instance with this id, or why it cannot be promoted.
     fn nominate(
         &self,
-        instance: &Instance,
+        own_id: &InstanceId,
         epoch: Epoch,
         version: u64,
         initiative: Initiative,
     ) -> Result<Nomination<Voter>, String> {
-        let own_id = instance.quorum.id();
         let Some((_, own)) = self.answers().find(|(_, it)| it.instance_id == *own_id) else {
             return Err(NOT_LISTED.to_owned());
         };
@@ -325,7 +323,7 @@ impl Roll {
             voters,
             from: from.collect(),
             first,
-            ballot_timeout_ms: instance.call_timeout_ms(),
+            ballot_timeout_ms: ORDERED_BALLOT_TIMEOUT_MS,
         })
     }
 

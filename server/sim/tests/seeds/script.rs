@@ -19,7 +19,7 @@ use crate::resource::Resource;
 use crate::unrest::Channel;
 use crate::workload;
 use crate::world::World;
-use tandem_link::quorum::CALL_TIMEOUT_MS_MIN;
+use tandem_link::quorum::ORDERED_BALLOT_TIMEOUT_MS;
 use tandem_link::routing::Phase;
 use tandem_plan::Step;
 use tandem_proto::InstanceId;
@@ -194,7 +194,7 @@ impl World {
                 epoch: epoch.next(),
                 voters: charter.voters,
                 first: None,
-                ballot_timeout_ms: CALL_TIMEOUT_MS_MIN,
+                ballot_timeout_ms: ORDERED_BALLOT_TIMEOUT_MS,
                 from: self.group(instance.group).filter(|it| *it != at).collect(),
                 authority: Authority::Appointment,
             }),

@@ -4,7 +4,7 @@ use crate::call::{CallId, Command, Nomination};
 use std::collections::VecDeque;
 use tandem_api::InstanceName;
 use tandem_link::FullMode;
-use tandem_link::quorum::CALL_TIMEOUT_MS_MIN;
+use tandem_link::quorum::ORDERED_BALLOT_TIMEOUT_MS;
 use tandem_plan::fleet::may_be_unseen_heir;
 use tandem_plan::{Resync, Step};
 use tandem_proto::status::InstanceStatus;
@@ -122,7 +122,7 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
             epoch: *epoch,
             voters: quorum.voters.clone(),
             first: quorum.first.as_ref().map(index),
-            ballot_timeout_ms: CALL_TIMEOUT_MS_MIN,
+            ballot_timeout_ms: ORDERED_BALLOT_TIMEOUT_MS,
             from: collect_from.iter().map(index).collect(),
             authority: if quorum.is_forced {
                 Authority::Force
