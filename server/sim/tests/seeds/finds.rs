@@ -144,7 +144,7 @@ fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
     assert_needed(
         tandem_link::Rule::Commit,
         "shown record lost",
-        &expect!["1195"],
+        &expect!["1327"],
     );
 }
 
@@ -224,7 +224,7 @@ fn each_rule_of_elections_is_needed() {
             StandAgain,
             "failed transfer",
             "overdue",
-            expect!["3013000000"],
+            expect!["3013000001"],
         ),
         (Majority, "two halves", "two leaders", expect!["3014000000"]),
         (Restored, "restored voter", LOST, expect!["3015000000"]),

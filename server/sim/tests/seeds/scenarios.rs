@@ -64,7 +64,7 @@ const SCENARIOS: &[(&str, &str)] = &[
     ),
     (
         "failed transfer",
-        "groups 3 4 5; absent; cut b acde; lead b; wait 1300; heal; expect 4000 followed abcde",
+        "groups 3 4 5; absent; cut b acde; lead b; wait 1300 7000; heal; expect 4000 followed abcde",
     ),
     (
         "two halves",
