@@ -8,28 +8,41 @@
 //! After an abort or a failure before the promotion, this instance resumes writing under a new origin. `FORCE` loses no
 //! records: the new primary fetches what it lacks from this instance.
 
+mod choice;
+mod order;
+
 use crate::state::pause::Paused;
 use crate::state::pause_guard::PauseGuard;
 use crate::state::server::Server;
-use std::collections::BTreeMap;
+use choice::{Chosen, choose_best, choose_named, replicas};
+use order::{Order, has_taken_over};
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::caller::call;
 use tandem_instance::identity::{Meta, Peer, Target};
 use tandem_proto::admin::AdminCommand;
-use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, ReceiverStatus};
+use tandem_proto::status::LinkKind;
+use tandem_proto::status::quorum::Term;
 use tandem_proto::{Code, Epoch, InstanceId, Refusal};
 use tandem_replication::peers::Port;
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 /// Interval at which the replica's progress is checked.
 const POLL_PERIOD: Duration = Duration::from_millis(2);
+/// Interval at which its lag is checked, which costs more.
+const LAG_PERIOD: Duration = Duration::from_millis(250);
+/// Time in which the replica's lag has to shrink, if the command has no `TIMEOUT`. A large write may take that long.
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
+/// The same for a replica whose link has ended.
+const ABSENCE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for the last records and the promotion.
 const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for the choice of a replica.
-const CHOICE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for a promotion in quorum mode once it has begun. The voters give a candidate up after the same time.
+const CANDIDACY_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for which a primary in Async mode listens for the reply to its order, even after it has resumed writing.
+const LATE_REPLY_TIMEOUT: Duration = Duration::from_hours(1);
 /// Timeout for the status of a peer.
 const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -41,8 +54,20 @@ pub(super) struct FailoverRequest {
     pub(super) target: Option<Target>,
     /// Whether to promote the replica after the timeout although it lacks records.
     pub(super) force: bool,
-    /// Longest pause of writes; `None` for no limit.
+    /// Longest wait for the replica to catch up. Without one, it may take as long as it makes progress.
     pub(super) timeout: Option<Duration>,
+}
+
+/// Pauses writes, and ends the failover when it is dropped.
+struct UnderWay {
+    server: Arc<Server>,
+    _paused: PauseGuard<Arc<Server>>,
+}
+
+impl Drop for UnderWay {
+    fn drop(&mut self) {
+        self.server.failover.end();
+    }
 }
 
 /// Starts a failover. Writes are paused from now on.
@@ -56,7 +81,10 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
     let named = server
         .failover
         .begin(|| choose_named(server, request.target.as_ref()))?;
-    let paused = PauseGuard::new(Arc::clone(server), Paused::Writes);
+    let under_way = UnderWay {
+        server: Arc::clone(server),
+        _paused: PauseGuard::new(Arc::clone(server), Paused::Writes),
+    };
     let (task, request) = (Arc::clone(server), request.clone());
     server.spawn(async move {
         let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
@@ -65,11 +93,9 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
             None => choose_best(&task, deadline).await,
         };
         match chosen {
-            Ok(chosen) => switch_over(&task, &chosen, request.force, deadline).await,
+            Ok(chosen) => switch_over(under_way, &chosen, request.force, deadline).await,
             Err(reason) => tracing::warn!(reason, "failover aborted, accepting writes again"),
         }
-        task.failover.end();
-        drop(paused);
     });
     Ok(())
 }
@@ -88,191 +114,140 @@ fn check_current(instance: &Instance, request: &FailoverRequest) -> Result<(), R
     }
 }
 
-/// The chosen replica.
-struct Chosen {
-    target: Target,
-    instance_id: InstanceId,
-}
-
-impl From<&ReceiverStatus> for Chosen {
-    fn from(replica: &ReceiverStatus) -> Self {
-        Self {
-            target: Target {
-                host: replica.host.clone(),
-                port: replica.port,
-            },
-            instance_id: replica.instance_id.clone(),
-        }
-    }
-}
-
-/// Returns the linked replicas.
-fn replicas(server: &Server) -> Vec<ReceiverStatus> {
-    let receivers = server.links().map(|links| links.status().1);
-    let mut replicas = receivers.unwrap_or_default();
-    replicas.retain(|one| one.kind == LinkKind::Replica);
-    replicas
-}
-
-fn is_online(replica: &ReceiverStatus) -> bool {
-    replica.state == LinkState::Streaming
-}
-
-/// Returns the requested replica, or `None` if one has to be chosen from the linked replicas.
-fn choose_named(server: &Server, target: Option<&Target>) -> Result<Option<Chosen>, Refusal> {
-    let replicas = replicas(server);
-    let Some(target) = target else {
-        let any = replicas.iter().any(is_online);
-        return any
-            .then_some(None)
-            .ok_or_else(|| Refusal::err("FAILOVER requires connected replicas."));
-    };
-    if replicas.is_empty() {
-        return Err(Refusal::err("FAILOVER requires connected replicas."));
-    }
-    let found = replicas
-        .iter()
-        .find(|one| one.port == target.port && is_same_host(&one.host, &target.host))
-        .ok_or_else(|| Refusal::err("FAILOVER target HOST and PORT is not a replica."))?;
-    if !is_online(found) {
-        return Err(Refusal::err("FAILOVER target replica is not online."));
-    }
-    Ok(Some(found.into()))
-}
-
-/// Chooses the replica with the smallest lag, then the lowest priority. Writes are paused
-/// meanwhile.
-async fn choose_best(server: &Server, deadline: Option<Instant>) -> Result<Chosen, &'static str> {
-    let bound = Instant::now() + CHOICE_TIMEOUT;
-    let deadline = deadline.map_or(bound, |deadline| deadline.min(bound));
-    loop {
-        let mut asked = JoinSet::new();
-        for replica in replicas(server).into_iter().filter(is_online) {
-            let peers = server.peers();
-            let limit = server.instance.call_timeout();
-            asked.spawn(async move {
-                let target = Chosen::from(&replica).target;
-                let status = peers.ask(&target, Port::Client, limit).await;
-                (replica.instance_id, status)
-            });
-        }
-        let answers: BTreeMap<InstanceId, Option<InstanceStatus>> =
-            asked.join_all().await.into_iter().collect();
-        // The replicas have caught up while their priorities were requested.
-        let best = replicas(server)
-            .into_iter()
-            .filter(is_online)
-            .filter_map(|one| {
-                let status = answers.get(&one.instance_id)?.as_ref()?;
-                (status.priority > 0 && status.eligible).then_some((status.priority, one))
-            })
-            .min_by_key(|(priority, one)| (one.lag_records, *priority));
-        if let Some((_, best)) = best {
-            return Ok((&best).into());
-        }
-        if !answers.is_empty() && answers.values().all(Option::is_some) {
-            return Err("every replica has priority 0 or incomplete data");
-        }
-        if Instant::now() >= deadline || server.failover.is_aborted() {
-            return Err("no eligible replica answered in time");
-        }
-        sleep(POLL_PERIOD * 50).await;
-    }
-}
-
-fn is_same_host(one: &str, other: &str) -> bool {
-    let plain = |host: &str| match host {
-        "localhost" => "127.0.0.1".to_owned(),
-        host => host.to_lowercase(),
-    };
-    plain(one) == plain(other)
-}
-
 async fn switch_over(
-    server: &Arc<Server>,
+    under_way: UnderWay,
     chosen: &Chosen,
     is_forced: bool,
     deadline: Option<Instant>,
 ) {
+    let server = &Arc::clone(&under_way.server);
     let target = &chosen.target;
     let begun = Instant::now();
     tracing::info!(%target, "failover started, writes are paused");
-    let synced = wait_for_sync(server, &chosen.instance_id, deadline).await;
+    let synced = match deadline {
+        Some(deadline) => wait_for_sync(server, &chosen.instance_id, deadline).await,
+        None => wait_while_progressing(server, &chosen.instance_id).await,
+    };
     if server.failover.is_aborted() || !(synced || is_forced) {
         tracing::warn!(%target, synced, "failover aborted, accepting writes again");
         return;
     }
-    server.failover.promote();
+    server.failover.proceed();
     let before = server.instance.meta();
-    if server.instance.quorum.leading().is_some() {
-        // The replica seals this instance, which leads until then.
-        return match promote(server, target, before.epoch.next()).await {
-            Ok(epoch) => complete(server, target, &before, epoch, begun).await,
+    let epoch = before.epoch.next();
+    if let Some(led) = server.instance.quorum.leading() {
+        return match promote_voter(server, chosen, led, epoch).await {
+            Ok(()) => complete(server, target, &before, epoch, begun).await,
             Err(reason) => tracing::warn!(%target, reason, "failover failed"),
         };
     }
     server.instance.suspend();
     let last_records = Instant::now() + PROMOTION_TIMEOUT;
-    let is_complete =
-        synced && wait_for_sync(server, &chosen.instance_id, Some(last_records)).await;
-    let aborted = server.failover.is_aborted();
-    let outcome = if aborted || !(is_complete || is_forced) {
-        Err("aborted, or the replica has not received the last records".to_owned())
-    } else {
-        promote(server, target, before.epoch.next()).await
-    };
-    match outcome {
-        Ok(epoch) => complete(server, target, &before, epoch, begun).await,
-        Err(reason) => resume(server, target, &before, &reason),
+    let is_complete = synced && wait_for_sync(server, &chosen.instance_id, last_records).await;
+    if !(is_complete || is_forced) {
+        let reason = "aborted, or the replica has not received the last records";
+        return resume(server, target, &before, reason);
+    }
+    promote_replica(under_way, target, &before, begun).await;
+}
+
+/// Promotes a voter. That seals this instance, which leads the term `led` until then.
+async fn promote_voter(
+    server: &Server,
+    chosen: &Chosen,
+    led: Term,
+    epoch: Epoch,
+) -> Result<(), String> {
+    let order = Order::prepare(server, &chosen.target, epoch).await?;
+    tokio::select! {
+        outcome = order.send(CANDIDACY_TIMEOUT) => outcome,
+        reason = wait_for_setback(server, &chosen.instance_id, led) => Err(reason.to_owned()),
     }
 }
 
+/// Promotes a replica in Async mode and follows it, or resumes writing.
+async fn promote_replica(under_way: UnderWay, target: &Target, before: &Meta, begun: Instant) {
+    let server = &Arc::clone(&under_way.server);
+    let epoch = before.epoch.next();
+    let order = match Order::prepare(server, target, epoch).await {
+        Ok(order) => order,
+        Err(reason) => return resume(server, target, before, &reason),
+    };
+    let mut outcome = pin!(order.send(LATE_REPLY_TIMEOUT));
+    match timeout(PROMOTION_TIMEOUT, &mut outcome).await {
+        Ok(Ok(())) => {}
+        Ok(Err(reason)) => return resume(server, target, before, &reason),
+        Err(_) if has_taken_over(server, target, epoch).await => {}
+        Err(_) => {
+            let reason = "the replica has not answered in time, but may still take over";
+            resume(server, target, before, reason);
+            drop(under_way);
+            // Nothing else would end a state with two primaries. The new one fetches the writes of the meantime.
+            if outcome.await.is_err() {
+                return;
+            }
+            if server.instance.meta().epoch != before.epoch || server.failover.is_running() {
+                return tracing::error!(
+                    %target,
+                    "the replica of an earlier failover has taken over after all; send it REPLICAOF with the address \
+                     of the primary"
+                );
+            }
+        }
+    }
+    complete(server, target, before, epoch, begun).await;
+}
+
 /// Waits until the replica has all records. Returns false after the deadline or an abort.
-async fn wait_for_sync(
-    server: &Server,
-    instance_id: &InstanceId,
-    deadline: Option<Instant>,
-) -> bool {
+async fn wait_for_sync(server: &Server, instance_id: &InstanceId, deadline: Instant) -> bool {
     loop {
         let holds = |links: &tandem_replication::Links| links.replica_holds_all(instance_id);
         if server.links().is_some_and(|links| holds(links)) {
             return true;
         }
-        let over = deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        if over || server.failover.is_aborted() {
+        if Instant::now() >= deadline || server.failover.is_aborted() {
             return false;
         }
         sleep(POLL_PERIOD).await;
     }
 }
 
-/// Promotes the replica. If the reply is lost, checks whether the promotion has succeeded.
-async fn promote(server: &Server, target: &Target, epoch: Epoch) -> Result<Epoch, String> {
-    let command = AdminCommand::Promote {
-        epoch,
-        from: Vec::new(),
-        timeout: None,
-    };
-    let deadline = Instant::now() + PROMOTION_TIMEOUT;
-    let mut reason = String::new();
-    while Instant::now() < deadline {
-        match call(&server.instance, target, &command, PROMOTION_TIMEOUT).await {
-            Ok(_) => return Ok(epoch),
-            Err(error) => match error.refusal() {
-                Some(refusal) => return Err(refusal.to_string()),
-                None => reason = error.to_string(),
-            },
+/// Waits until the replica has all records. Returns false after an abort, or when its lag no longer shrinks.
+async fn wait_while_progressing(server: &Server, instance_id: &InstanceId) -> bool {
+    let mut lowest_lag = u64::MAX;
+    let mut progressed = Instant::now();
+    while !wait_for_sync(server, instance_id, Instant::now() + LAG_PERIOD).await {
+        let mut replicas = replicas(server).into_iter();
+        let patience = match replicas.find(|it| it.instance_id == *instance_id) {
+            Some(replica) if replica.lag_bytes < lowest_lag => {
+                lowest_lag = replica.lag_bytes;
+                progressed = Instant::now();
+                PROGRESS_TIMEOUT
+            }
+            Some(_) => PROGRESS_TIMEOUT,
+            None => ABSENCE_TIMEOUT,
+        };
+        if server.failover.is_aborted() || progressed.elapsed() >= patience {
+            return false;
         }
-        let status = server
-            .peers()
-            .ask(target, Port::Client, POLL_PERIOD * 100)
-            .await;
-        if status.is_some_and(|status| status.writable && status.epoch == epoch) {
-            return Ok(epoch);
-        }
-        sleep(POLL_PERIOD * 50).await;
     }
-    Err(reason)
+    true
+}
+
+/// Waits for a reason to give up on the candidate that is to succeed this instance, which has led the term `led`.
+async fn wait_for_setback(server: &Server, candidate: &InstanceId, led: Term) -> &'static str {
+    let deadline = Instant::now() + PROMOTION_TIMEOUT;
+    loop {
+        let standing = server.instance.quorum.standing();
+        let has_promised = standing.promised > led;
+        if has_promised && standing.promised_to != *candidate {
+            return "another voter stands for a later term";
+        }
+        if !has_promised && Instant::now() >= deadline {
+            return "the replica has not begun its promotion in time, but may still take over";
+        }
+        sleep(POLL_PERIOD * 5).await;
+    }
 }
 
 /// Completes the failover: this instance follows the new primary, which takes over the peers.

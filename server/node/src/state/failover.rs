@@ -12,8 +12,10 @@ pub enum FailoverPhase {
     None,
     /// Writes are paused until the replica has all records.
     WaitingForSync,
-    /// The replica is being promoted.
+    /// This instance stops writing, and the replica receives the last records.
     InProgress,
+    /// The replica has been told to take over.
+    Ordered,
 }
 
 impl FailoverPhase {
@@ -22,7 +24,7 @@ impl FailoverPhase {
         match self {
             Self::None => "no-failover",
             Self::WaitingForSync => "waiting-for-sync",
-            Self::InProgress => "failover-in-progress",
+            Self::InProgress | Self::Ordered => "failover-in-progress",
         }
     }
 }
@@ -54,9 +56,19 @@ impl Failover {
         Ok(chosen)
     }
 
-    /// Begins the promotion of the replica.
-    pub(crate) fn promote(&self) {
+    /// Ends the wait for the replica.
+    pub(crate) fn proceed(&self) {
         *self.phase.lock() = FailoverPhase::InProgress;
+    }
+
+    /// Refuses aborts from now on. Returns false if one came first.
+    pub(crate) fn order(&self) -> bool {
+        let mut phase = self.phase.lock();
+        if self.is_aborted() {
+            return false;
+        }
+        *phase = FailoverPhase::Ordered;
+        true
     }
 
     /// Ends the failover.
@@ -76,8 +88,13 @@ impl Failover {
 
     /// Aborts the failover unless the promotion has begun.
     pub fn abort(&self) -> Result<(), Refusal> {
-        match self.phase() {
+        let phase = self.phase.lock();
+        match *phase {
             FailoverPhase::None => Err(Refusal::err("No failover in progress.")),
+            FailoverPhase::Ordered => Err(Refusal::err(
+                "FAILOVER can no longer be aborted, because the replica has been told to take over. Wait for its end, \
+                 then fail over again if necessary.",
+            )),
             FailoverPhase::WaitingForSync | FailoverPhase::InProgress => {
                 self.aborted.store(true, Ordering::Release);
                 Ok(())

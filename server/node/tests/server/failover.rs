@@ -1,12 +1,15 @@
 //! FAILOVER: a planned switch without a lost write.
 
-use super::support::{Client, Site, bulk, converged, primary_with_replica, simple, until};
+use super::gate::Gate;
+use super::support::{
+    Client, Site, bulk, converged, primary_with_replica, simple, until, wait_for_replica,
+};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_proto::value::Value;
 use tandem_proto::{Epoch, StoredDatabase};
 
-fn phase(site: &Site) -> String {
+pub(crate) fn phase(site: &Site) -> String {
     let mut client = site.client();
     client
         .info("replication", "master_failover_state")
@@ -23,7 +26,7 @@ fn wait_for_switch(old: &Site, new: &Site) {
     });
 }
 
-fn wait_for_end(site: &Site) {
+pub(crate) fn wait_for_end(site: &Site) {
     until("no failover is under way", || phase(site) == "no-failover");
 }
 
@@ -205,6 +208,59 @@ fn an_abort_releases_the_waiting_writes() {
     drop(held);
     wait_for_end(&primary);
     assert!(is_master(&primary));
+    converged(&primary, &replica);
+}
+
+/// Asserts that a failover without a timeout ends although its replica applies nothing. `meanwhile` gets the primary.
+fn assert_gives_up(meanwhile: impl FnOnce(&mut Client)) {
+    let (primary, replica) = primary_with_replica(&[]);
+    let mut client = primary.client();
+    client.ok(&["SET", "k", "0"]);
+    assert_eq!(client.integer(&["WAIT", "1", "10000"]), 1);
+    let database = replica.database(StoredDatabase(0));
+    let held = database.lock_all(0);
+    client.ok(&["SET", "k", "1"]);
+    client.ok(&["FAILOVER", "TO", "127.0.0.1", &replica.port_text()]);
+    meanwhile(&mut client);
+    wait_for_end(&primary);
+    client.ok(&["SET", "k", "2"]);
+    drop(held);
+    client.ok(&["DEBUG", "CUT-LINKS", "0"]);
+    converged(&primary, &replica);
+    assert!(is_master(&primary) && !is_master(&replica));
+}
+
+#[test]
+#[ignore = "long"]
+fn a_replica_that_is_gone_does_not_pause_writes_for_good() {
+    assert_gives_up(|primary| primary.ok(&["DEBUG", "CUT-LINKS", "600000"]));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_replica_that_makes_no_progress_does_not_pause_writes_for_good() {
+    assert_gives_up(|_| ());
+}
+
+#[test]
+#[ignore = "long"]
+fn a_primary_that_has_given_up_follows_a_replica_that_takes_over_late() {
+    let gate = Gate::default();
+    let primary = Site::start(&[]);
+    let replica = Site::start_on(&[], gate.machine());
+    replica.follow(&primary);
+    let mut client = primary.client();
+    client.ok(&["SET", "early", "1"]);
+    wait_for_replica(&primary, &replica);
+    gate.hold_syncs("/instance");
+    client.ok(&["FAILOVER", "TO", "127.0.0.1", &replica.port_text()]);
+    until("the replica stores its role", || gate.is_reached());
+    wait_for_end(&primary);
+    let reply = client.line("SET late 1");
+    gate.open(None);
+    assert_eq!(reply, "OK");
+    wait_for_switch(&primary, &replica);
+    replica.client().wait_for_value("late", "1");
     converged(&primary, &replica);
 }
 

@@ -6,6 +6,7 @@ mod distance;
 mod founding;
 mod power;
 mod setup;
+mod switchover;
 mod takeover;
 mod transfers;
 
