@@ -170,18 +170,33 @@ fn closable(
     };
     let is_superseded =
         |origin: &Origin| origin.server_id == meta.server_id && origin.epoch < meta.writer_epoch;
+    let mut lives: Vec<Origin> = meta.lives.iter().copied().map(Origin::from).collect();
+    // A partition that has returned has origins of the current life too. The history leaves out the one in use.
+    lives.push(Origin {
+        server_id: meta.server_id,
+        epoch: meta.writer_epoch,
+        incarnation: meta.incarnation,
+    });
     let is_ended = |origin: &Origin| {
         is_superseded(origin)
-            || meta
-                .lives
+            || lives
                 .iter()
-                .any(|ended| database.origin_for(Origin::from(*ended)) == *origin)
+                .any(|life| is_origin_of(origin, life, database))
             || (former.contains(&origin.server_id) && !meta.groups().contains(&origin.server_id))
     };
     history.closable(own, |index, origin| {
         let stays_open = meta.expects_late_writes && is_superseded(origin);
         !stays_open && (is_ended(origin) || was_removed(index, origin))
     })
+}
+
+/// Whether the instance has written under `origin` while it had the origin `life`, in this or an earlier
+/// [stay](tandem_store::Place::stay) of the database.
+fn is_origin_of(origin: &Origin, life: &Origin, database: &Database) -> bool {
+    let stay = origin.incarnation ^ life.incarnation;
+    origin.server_id == life.server_id
+        && origin.epoch == life.epoch
+        && stay <= database.place().stay()
 }
 
 #[cfg(test)]

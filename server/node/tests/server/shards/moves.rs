@@ -273,10 +273,22 @@ fn a_new_replica_of_a_shard_gets_a_full_resync_during_which_it_cannot_be_promote
 
 #[test]
 fn counters_and_expiries_of_the_old_shard_are_cleaned_up_in_the_new_one() {
-    let (mut cluster, [one, two]) = two_shards();
+    let (cluster, sites) = two_shards();
+    assert_cleanup_after_three_moves(cluster, &sites);
+}
+
+#[test]
+fn a_shard_cleans_up_after_its_own_earlier_stay_if_the_other_shard_has_not() {
+    let (cluster, sites) = two_shards();
+    let _heartbeats = sites[0].hold("heartbeat");
+    assert_cleanup_after_three_moves(cluster, &sites);
+}
+
+/// Moves a partition to the second shard, back, and there again. Each stay writes to a counter and sets an expiry.
+fn assert_cleanup_after_three_moves(mut cluster: Cluster, [one, two]: &[Site; 2]) {
     let [counter, expiring] = [0, 1].map(|at| keys_of(0).nth(at).unwrap());
     for (count, (shard, site)) in
-        (1..).zip([(ShardId(1), &one), (ShardId(0), &two), (ShardId(1), &one)])
+        (1..).zip([(ShardId(1), one), (ShardId(0), two), (ShardId(1), one)])
     {
         assert_eq!(site.client().integer(&["INCR", &counter]), count);
         site.client().ok(&["SET", &expiring, "1", "EX", "600"]);
@@ -284,5 +296,5 @@ fn counters_and_expiries_of_the_old_shard_are_cleaned_up_in_the_new_one() {
     }
     assert_eq!(two.client().integer(&["DEL", &counter]), 1);
     assert_eq!(two.client().integer(&["PEXPIRE", &expiring, "1"]), 1);
-    await_cleanup(&two);
+    await_cleanup(two);
 }
