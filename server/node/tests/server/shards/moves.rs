@@ -286,7 +286,7 @@ fn a_shard_cleans_up_after_its_own_earlier_stay_if_the_other_shard_has_not() {
 
 /// Moves a partition to the second shard, back, and there again. Each stay writes to a counter and sets an expiry.
 fn assert_cleanup_after_three_moves(mut cluster: Cluster, [one, two]: &[Site; 2]) {
-    let [counter, expiring] = [0, 1].map(|at| keys_of(0).nth(at).unwrap());
+    let [counter, expiring] = [0, 1].map(|at| keys_of(0).nth(at).expect("a key"));
     for (count, (shard, site)) in
         (1..).zip([(ShardId(1), one), (ShardId(0), two), (ShardId(1), one)])
     {
