@@ -15,7 +15,7 @@ use crate::state::pause::Paused;
 use crate::state::pause_guard::PauseGuard;
 use crate::state::server::Server;
 use choice::{Chosen, choose_best, choose_named, replicas};
-use order::{Order, has_taken_over};
+use order::{ASK_TIMEOUT, Order, PROMOTION_TIMEOUT, has_taken_over};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,14 +37,10 @@ const LAG_PERIOD: Duration = Duration::from_millis(250);
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// The same for a replica whose link has ended.
 const ABSENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for the last records and the promotion.
-const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a promotion in quorum mode once it has begun. The voters give a candidate up after the same time.
 const CANDIDACY_TIMEOUT: Duration = Duration::from_secs(30);
 /// Time for which a primary in Async mode listens for the reply to its order, even after it has resumed writing.
 const LATE_REPLY_TIMEOUT: Duration = Duration::from_hours(1);
-/// Timeout for the status of a peer.
-const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Arguments of `FAILOVER`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

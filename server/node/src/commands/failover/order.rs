@@ -1,6 +1,5 @@
 //! Tells the replica of a `FAILOVER` to take over, and finds out whether it has.
 
-use super::{ASK_TIMEOUT, PROMOTION_TIMEOUT};
 use crate::state::server::Server;
 use std::time::Duration;
 use tandem_instance::caller::Caller;
@@ -10,6 +9,10 @@ use tandem_proto::admin::AdminCommand;
 use tandem_replication::peers::Port;
 use tokio::time::{Instant, sleep};
 
+/// Timeout for the last records and the promotion.
+pub(super) const PROMOTION_TIMEOUT: Duration = Duration::from_secs(5);
+/// Timeout for the status of another instance.
+pub(super) const ASK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause before the replica is asked again whether it has taken over.
 const RETRY_PERIOD: Duration = Duration::from_millis(100);
 
