@@ -60,6 +60,16 @@ struct UnderWay {
     _paused: PauseGuard<Arc<Server>>,
 }
 
+impl UnderWay {
+    /// The caller has begun the failover in the server's state.
+    fn new(server: &Arc<Server>) -> Self {
+        Self {
+            server: Arc::clone(server),
+            _paused: PauseGuard::new(Arc::clone(server), Paused::Writes),
+        }
+    }
+}
+
 impl Drop for UnderWay {
     fn drop(&mut self) {
         self.server.failover.end();
@@ -77,10 +87,7 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
     let named = server
         .failover
         .begin(|| choose_named(server, request.target.as_ref()))?;
-    let under_way = UnderWay {
-        server: Arc::clone(server),
-        _paused: PauseGuard::new(Arc::clone(server), Paused::Writes),
-    };
+    let under_way = UnderWay::new(server);
     let (task, request) = (Arc::clone(server), request.clone());
     server.spawn(async move {
         let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
@@ -178,20 +185,39 @@ async fn promote_replica(under_way: UnderWay, target: &Target, before: &Meta, be
             let reason = "the replica has not answered in time, but may still take over";
             resume(server, target, before, reason);
             drop(under_way);
-            // Nothing else would end a state with two primaries. The new one fetches the writes of the meantime.
-            if outcome.await.is_err() {
-                return;
-            }
-            if server.instance.meta().epoch != before.epoch || server.failover.is_running() {
-                return tracing::error!(
+            return match outcome.await {
+                Ok(()) => complete_late(server, target, before.epoch, begun).await,
+                Err(reason) => tracing::warn!(
                     %target,
-                    "the replica of an earlier failover has taken over after all; send it REPLICAOF with the address \
-                     of the primary"
-                );
-            }
+                    reason,
+                    "the replica has not confirmed the failover; if it becomes a primary, send this instance REPLICAOF \
+                     with its address"
+                ),
+            };
         }
     }
     complete(server, target, before, epoch, begun).await;
+}
+
+/// Follows a replica that has taken over after this instance had resumed writing at the epoch `resumed`. Nothing else
+/// would end that state with two primaries. The new one fetches the writes of the meantime.
+async fn complete_late(server: &Arc<Server>, target: &Target, resumed: Epoch, begun: Instant) {
+    // Another failover may have begun since. It is aborted, or runs to its end if it is too late for that.
+    while server.failover.begin(|| Ok(())).is_err() {
+        drop(server.failover.abort());
+        sleep(POLL_PERIOD).await;
+    }
+    let _under_way = UnderWay::new(server);
+    let meta = server.instance.meta();
+    if server.instance.is_writable() && meta.epoch == resumed {
+        complete(server, target, &meta, resumed.next(), begun).await;
+    } else if meta.follow.as_ref() != Some(target) {
+        tracing::error!(
+            %target,
+            "the replica of an earlier failover has taken over after all; send it REPLICAOF with the address of the \
+             primary"
+        );
+    }
 }
 
 /// Waits until the replica has all records. Returns false after the deadline or an abort.
@@ -312,8 +338,7 @@ async fn update_peers(server: &Server, target: &Target, before: &Meta) {
         if let Err(error) = call(&server.instance, &to, &command, PROMOTION_TIMEOUT).await {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
-                "failed to send the new primary's address to a peer; set it there with TANDEM \
-                 PEERS"
+                "failed to pair the new primary with the other masters; if INFO peers shows no link, use TANDEM PEERS"
             );
         }
     }

@@ -242,10 +242,8 @@ fn a_replica_that_makes_no_progress_does_not_pause_writes_for_good() {
     assert_gives_up(|_| ());
 }
 
-#[test]
-#[ignore = "long"]
-fn a_primary_that_has_given_up_follows_a_replica_that_takes_over_late() {
-    let gate = Gate::default();
+/// Returns a primary that has given up on its failover, and the replica, which takes over when the gate opens.
+fn fail_over_in_vain(gate: &Gate) -> (Site, Site) {
     let primary = Site::start(&[]);
     let replica = Site::start_on(&[], gate.machine());
     replica.follow(&primary);
@@ -256,12 +254,43 @@ fn a_primary_that_has_given_up_follows_a_replica_that_takes_over_late() {
     client.ok(&["FAILOVER", "TO", "127.0.0.1", &replica.port_text()]);
     until("the replica stores its role", || gate.is_reached());
     wait_for_end(&primary);
-    let reply = client.line("SET late 1");
+    (primary, replica)
+}
+
+#[test]
+#[ignore = "long"]
+fn a_primary_that_has_given_up_follows_a_replica_that_takes_over_late() {
+    let gate = Gate::default();
+    let (primary, replica) = fail_over_in_vain(&gate);
+    primary.client().ok(&["SET", "late", "1"]);
     gate.open(None);
-    assert_eq!(reply, "OK");
     wait_for_switch(&primary, &replica);
     replica.client().wait_for_value("late", "1");
     converged(&primary, &replica);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_replica_that_takes_over_late_ends_the_next_failover() {
+    let gate = Gate::default();
+    let (primary, replica) = fail_over_in_vain(&gate);
+    let other = primary.start_replica(&[]);
+    other.client().wait_for_value("early", "1");
+    wait_for_replica(&primary, &other);
+    let database = other.database(StoredDatabase(0));
+    let held = database.lock_all(0);
+    let mut client = primary.client();
+    client.ok(&["SET", "late", "1"]);
+    client.expect(&[(
+        &format!("FAILOVER TO 127.0.0.1 {} TIMEOUT 600000", other.port),
+        "OK",
+    )]);
+    gate.open(None);
+    wait_for_switch(&primary, &replica);
+    drop(held);
+    replica.client().wait_for_value("late", "1");
+    converged(&primary, &replica);
+    assert!(!is_master(&other));
 }
 
 #[test]
