@@ -19,6 +19,7 @@ use crate::transport::wire::{WireError, write_message};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_instance::Instance;
 use tandem_instance::base::machine::now;
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::base::unauthenticated::{Bounds, ConnectionLimiter, Permit};
@@ -151,6 +152,7 @@ struct HelloOutcome {
 fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOutcome, Refusal> {
     copies::check_replica(shared, hello)?;
     let instance = &shared.instance;
+    check_not_ahead_of_promotion(instance, hello)?;
     let meta = instance.meta();
     let held = hello.databases.iter();
     let held = held.map(|held| (held.number, &held.origins, &held.vv));
@@ -194,6 +196,21 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
         cluster_id,
         _earlier: token,
     })
+}
+
+/// Puts off a replica that names the epoch for which this instance stands, until that epoch is stored here. Noting it as
+/// one that the group has reached would make the promotion fail.
+fn check_not_ahead_of_promotion(instance: &Instance, hello: &Hello) -> Result<(), Refusal> {
+    let is_promoting = instance.elections.is_promoting();
+    let standing = instance.quorum.standing();
+    let meta = instance.meta();
+    let is_own_epoch =
+        standing.promised.epoch == hello.epoch && standing.promised_to == meta.instance_id;
+    if hello.kind == LinkKind::Replica && is_promoting && is_own_epoch && hello.epoch > meta.epoch {
+        let text = format!("it is still storing its promotion to epoch {}", hello.epoch);
+        return Err(Refusal::new(RefuseCode::Busy, text));
+    }
+    Ok(())
 }
 
 /// Fetches the records that only a replica has: if it is ahead of its primary, the primary dials

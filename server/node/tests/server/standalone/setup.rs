@@ -10,8 +10,9 @@ use tandem_store::disk::RealDisk;
 const EVENTS: &str = "CONFIG GET notify-keyspace-events";
 
 fn await_reply(site: &Site, line: &str, reply: &str) {
+    // A former primary would close the connection of an application.
     until(&format!("`{line}` answers `{reply}`"), || {
-        site.client().line(line) == reply
+        site.tool().line(line) == reply
     });
 }
 
