@@ -3,10 +3,13 @@
 //! Most tests have an `election-timeout` that no stall of the machine reaches. A refused connection needs none.
 
 use crate::gate::Gate;
-use crate::quorum::{await_voters, cut_links, list_voters, promote, send_alone};
+use crate::quorum::{
+    NEVER_RESTING, await_voters, cut_links, group_on, list_voters, promote, send_alone,
+};
 use crate::support::{Client, Site, TIMEOUT, converged, free_port, status, until, until_within};
 use std::path::Path;
 use std::time::Duration;
+use tandem_instance::base::machine::Machine;
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::quorum::{Charter, ElectionCause, ElectionMode, are_same_seats};
 use tandem_sim::disk::SimDisk;
@@ -274,6 +277,40 @@ fn a_candidate_whose_disk_hangs_is_replaced_as_unfit() {
     let winner = winner.expect("a winner");
     assert_eq!(last_cause(winner), ElectionCause::Unfit);
     assert_continues(winner);
+}
+
+#[test]
+fn a_candidate_is_not_superseded_by_a_voter_that_dials_with_its_epoch() {
+    let gate = Gate::default();
+    let machines = [Machine::default(), gate.machine(), Machine::default()];
+    let [primary, candidate, voter] = group_on(NEVER_RESTING, &machines);
+    let epoch = primary.status().epoch.next();
+    gate.hold_syncs("/quorum");
+    let mut administrator = candidate.client();
+    administrator.ask_line("REPLICAOF NO ONE");
+    let has_promised = |site: &Site| {
+        site.status()
+            .quorum
+            .is_some_and(|it| it.promised.epoch == epoch)
+    };
+    until("the candidate has its own vote", || {
+        gate.admit_until(|| has_promised(&candidate))
+    });
+    until("the candidate has won", || {
+        has_promised(&voter) && gate.is_reached()
+    });
+
+    let follow = format!("TANDEM FOLLOW {epoch} 127.0.0.1 {}", candidate.port);
+    voter.tool().expect(&[(&follow, "OK")]);
+    until("the candidate has answered the voter", || {
+        let links = voter.status().links;
+        links
+            .iter()
+            .any(|it| it.reason.contains(&format!("epoch {epoch}")))
+    });
+    gate.open(None);
+    assert_eq!(administrator.next_line(), "OK");
+    await_voters(&candidate, 3);
 }
 
 /// Starts three voters whose disks are behind this gate. The first is the primary, and has a key.

@@ -2,11 +2,8 @@
 
 use super::await_obstacle;
 use crate::elections::{assert_continues, await_group, await_primary, prepare, start, wipe};
-use crate::gate::Gate;
-use crate::quorum::{group_on, list_voters};
+use crate::quorum::list_voters;
 use crate::support::{Client, Site, free_port, until};
-use std::time::Duration;
-use tandem_instance::base::machine::Machine;
 use tandem_instance::identity::{MetaFile, StoredRole};
 use tandem_proto::Epoch;
 use tandem_store::disk::RealDisk;
@@ -26,23 +23,6 @@ fn empty_servers_wait_for_the_one_with_the_data() {
     sites[2].restart();
     assert_eq!(await_group(&sites), 2);
     assert_continues(&sites[2]);
-}
-
-#[test]
-#[ignore = "long"]
-fn a_slow_founder_is_not_superseded_by_its_own_epoch() {
-    // The replicas dial with the new epoch while the founder is still storing it. With elections paused, it has only
-    // one attempt.
-    for delay_ms in [100, 150, 200, 250] {
-        let gate = Gate::default();
-        gate.delay_replacing(Duration::from_millis(delay_ms));
-        let [founder, _second, _third] = group_on(
-            &[],
-            &[gate.machine(), Machine::default(), Machine::default()],
-        );
-        gate.delay_replacing(Duration::ZERO);
-        assert_eq!(founder.status().epoch, Epoch(1));
-    }
 }
 
 #[test]
