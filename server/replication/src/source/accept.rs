@@ -201,12 +201,14 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
 /// Puts off a replica that names the epoch for which this instance stands, until that epoch is stored here. Noting it as
 /// one that the group has reached would make the promotion fail.
 fn check_not_ahead_of_promotion(instance: &Instance, hello: &Hello) -> Result<(), Refusal> {
-    let is_promoting = instance.elections.is_promoting();
+    if hello.kind != LinkKind::Replica || !instance.elections.is_promoting() {
+        return Ok(());
+    }
     let standing = instance.quorum.standing();
     let meta = instance.meta();
     let is_own_epoch =
         standing.promised.epoch == hello.epoch && standing.promised_to == meta.instance_id;
-    if hello.kind == LinkKind::Replica && is_promoting && is_own_epoch && hello.epoch > meta.epoch {
+    if is_own_epoch && hello.epoch > meta.epoch {
         let text = format!("it is still storing its promotion to epoch {}", hello.epoch);
         return Err(Refusal::new(RefuseCode::Busy, text));
     }
