@@ -61,12 +61,17 @@ struct UnderWay {
 }
 
 impl UnderWay {
-    /// The caller has begun the failover in the server's state.
-    fn new(server: &Arc<Server>) -> Self {
-        Self {
+    /// Begins a failover, unless one is in progress or `choose` rejects it.
+    fn begin<T>(
+        server: &Arc<Server>,
+        choose: impl FnOnce() -> Result<T, Refusal>,
+    ) -> Result<(Self, T), Refusal> {
+        let chosen = server.failover.begin(choose)?;
+        let under_way = Self {
             server: Arc::clone(server),
             _paused: PauseGuard::new(Arc::clone(server), Paused::Writes),
-        }
+        };
+        Ok((under_way, chosen))
     }
 }
 
@@ -84,10 +89,8 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
         ));
     }
     check_current(&server.instance, request)?;
-    let named = server
-        .failover
-        .begin(|| choose_named(server, request.target.as_ref()))?;
-    let under_way = UnderWay::new(server);
+    let (under_way, named) =
+        UnderWay::begin(server, || choose_named(server, request.target.as_ref()))?;
     let (task, request) = (Arc::clone(server), request.clone());
     server.spawn(async move {
         let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
@@ -203,11 +206,13 @@ async fn promote_replica(under_way: UnderWay, target: &Target, before: &Meta, be
 /// would end that state with two primaries. The new one fetches the writes of the meantime.
 async fn complete_late(server: &Arc<Server>, target: &Target, resumed: Epoch, begun: Instant) {
     // Another failover may have begun since. It is aborted, or runs to its end if it is too late for that.
-    while server.failover.begin(|| Ok(())).is_err() {
+    let _under_way = loop {
+        if let Ok((under_way, ())) = UnderWay::begin(server, || Ok(())) {
+            break under_way;
+        }
         drop(server.failover.abort());
         sleep(POLL_PERIOD).await;
-    }
-    let _under_way = UnderWay::new(server);
+    };
     let meta = server.instance.meta();
     if server.instance.is_writable() && meta.epoch == resumed {
         complete(server, target, &meta, resumed.next(), begun).await;
