@@ -42,9 +42,10 @@ unsafe impl GlobalAlloc for Allocator {
     }
 }
 
-#[expect(unsafe_code, reason = "the crate has neither function")]
+#[expect(unsafe_code, reason = "the crate has none of these functions")]
 unsafe extern "C" {
     safe fn mi_malloc(size: usize) -> *mut c_void;
+    safe fn mi_collect(force: bool);
     safe fn mi_option_set(option: std::ffi::c_int, value: std::ffi::c_long);
 }
 
@@ -60,6 +61,7 @@ pub(crate) fn configure() {
     mi_option_set(PURGE_DELAY.0, PURGE_DELAY.1);
     // By default, only whole ranges of 2 MiB are returned, even if the process has no huge pages.
     mi_option_set(HUGE_PAGES.0, HUGE_PAGES.1);
+    tandem_node::maintenance::trim::install(|| mi_collect(true));
     // Even the parsing of the arguments would make a huge page resident. A server enables them again if it is
     // configured so. A failure only costs memory.
     rustix::thread::disable_transparent_huge_pages(true).ok();

@@ -16,6 +16,7 @@ pub(crate) mod standby;
 mod sweep;
 mod throttle;
 pub(crate) mod time_index;
+pub mod trim;
 pub(crate) mod unload;
 pub mod upkeep;
 

@@ -64,12 +64,32 @@ pub fn machine_bytes() -> u64 {
 
 /// Returns the resident set size of this process; 0 if /proc is not available.
 pub fn resident_bytes() -> u64 {
-    let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
-    let pages = statm
-        .split_whitespace()
-        .nth(1)
-        .and_then(|pages| pages.parse::<u64>().ok());
-    pages.unwrap_or(0) * rustix::param::page_size() as u64
+    Resident::read().total_bytes
+}
+
+/// The resident memory of this process.
+#[derive(Debug, Clone, Copy)]
+pub struct Resident {
+    pub total_bytes: u64,
+    /// The part that no file backs. The rest is code, whose size depends on the build and on the kernel.
+    pub anonymous_bytes: u64,
+}
+
+impl Resident {
+    /// Returns zeros if /proc is not available.
+    pub fn read() -> Self {
+        let statm = std::fs::read_to_string("/proc/self/statm").unwrap_or_default();
+        let bytes = |field: usize| {
+            let pages = statm.split_whitespace().nth(field);
+            let pages = pages.and_then(|pages| pages.parse::<u64>().ok());
+            pages.unwrap_or(0) * rustix::param::page_size() as u64
+        };
+        let total_bytes = bytes(1);
+        Self {
+            total_bytes,
+            anonymous_bytes: total_bytes.saturating_sub(bytes(2)),
+        }
+    }
 }
 
 /// Returns the total memory budget: `maxmemory`, or by default half of the available memory.
@@ -102,9 +122,6 @@ pub fn cache_bytes(total: u64) -> u64 {
     (total / 8).max(least)
 }
 
-/// Memory for code, threads and their buffers, in addition to the budget.
-const PROGRAM_BYTES: u64 = 20 << 20;
-
 /// Returns the limit for objects in memory: the budget without the block cache and without an
 /// eighth for allocator overhead and compactions.
 pub(crate) fn object_bytes(total: u64) -> u64 {
@@ -124,8 +141,8 @@ pub fn beside_filters(total: u64, filter_bytes: u64) -> u64 {
 /// Returns the size at which unloading stops. It is lower than the `usual` one while the process
 /// exceeds its budget: unloaded objects leave gaps that objects of other sizes cannot use until
 /// neighbouring objects are unloaded, too.
-pub fn unload_target(total: u64, usual: u64, resident: u64) -> u64 {
-    let above = |limit: u64| resident.saturating_sub(limit + PROGRAM_BYTES);
+pub fn unload_target(total: u64, usual: u64, anonymous_bytes: u64) -> u64 {
+    let above = |limit: u64| anonymous_bytes.saturating_sub(limit);
     let excess = above(total + total / 16) + 4 * above(total + total / 16 * 3);
     usual - excess.min(usual / 8 * 7)
 }
@@ -177,12 +194,12 @@ mod tests {
     fn more_is_unloaded_the_larger_the_process_is() {
         let total = 800 * MIB;
         let target =
-            |resident: u64| unload_target(total, object_bytes(total), resident * MIB) / MIB;
+            |anonymous: u64| unload_target(total, object_bytes(total), anonymous * MIB) / MIB;
         assert_eq!(object_bytes(total), 600 * MIB);
         assert_eq!(target(0), 600);
-        assert_eq!(target(870), 600);
-        assert_eq!(target(970), 500);
-        assert_eq!(target(1_020), 250);
+        assert_eq!(target(850), 600);
+        assert_eq!(target(950), 500);
+        assert_eq!(target(1_000), 250);
         assert_eq!(target(3_000), 75, "never everything");
         assert_eq!(unload_target(0, 0, 100 * MIB), 0);
     }

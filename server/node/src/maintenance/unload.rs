@@ -9,6 +9,7 @@
 use super::cache::Cache;
 use super::pacing::replay_cost;
 use super::throttle::{Findings, Throttle};
+use super::trim;
 use super::upkeep::{Checkpoints, checkpoint, is_checkpoint_safe};
 use crate::state::server::Server;
 use crate::stats::Stats;
@@ -69,9 +70,9 @@ pub(crate) fn run(server: &Server) {
         engine.limit_filters(memory::filter_bytes_max(total));
         let databases_bytes = instance.store.opened().count() as u64 * DATABASE_BYTES;
         let budget = memory::beside_filters(total, engine.filter_bytes() + databases_bytes);
-        let resident = memory::resident_bytes();
-        engine.set_bypass(bypass(instance, resident));
-        let target = memory::unload_target(total, budget, resident);
+        let resident = memory::Resident::read();
+        engine.set_bypass(bypass(instance, resident.total_bytes));
+        let target = memory::unload_target(total, budget, resident.anonymous_bytes);
         let objects = write_dirty(instance, budget as usize, &mut small);
         let writing = if objects.is_writing {
             objects.unsaved_bytes
@@ -83,6 +84,9 @@ pub(crate) fn run(server: &Server) {
         let room = budget.min(space.free_bytes.max(ROOM_BYTES_MIN));
         instance.pressure.begin_check(held as u64, room);
         let held = unload(instance, stats, held, target as usize, &mut hand);
+        if target < budget {
+            trim::run();
+        }
         // While the process is too large, objects that wait for a checkpoint get less room, too.
         let budget = budget - (budget - target).min(writing as u64 / 3 * 2);
         let found = Findings {
