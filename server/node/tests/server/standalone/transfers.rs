@@ -2,7 +2,7 @@
 
 use super::pair_by_command;
 use crate::elections::{await_group, prepare, start};
-use crate::quorum::{cut_links, group, send_alone, shorten_timeout};
+use crate::quorum::{await_voters, cut_links, group, send_alone, shorten_timeout};
 use crate::support::{Site, assert_error, converged, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -120,15 +120,20 @@ fn move_removes_nothing_before_a_majority_has_the_copy() {
     primary.client().ok(&["SET", "key", "1"]);
     let source = primary.database(StoredDatabase(0));
     let before = source.last_record();
-    let mut client = send_alone(&primary, "MOVE key 1");
-    shorten_timeout(&primary);
-    while client
-        .next_reply()
-        .is_some_and(|it| it.to_refusal().is_none())
-    {}
-    assert_eq!(primary.database(StoredDatabase(1)).cells.keys(), 1);
-    assert_eq!(source.last_record(), before);
-    cut_links(&primary, "0");
+    // A stall can end the lease before the copy. That move has no effect, and is repeated.
+    until("a move has copied the key", || {
+        await_voters(&primary, 3);
+        let mut client = send_alone(&primary, "MOVE key 1");
+        shorten_timeout(&primary);
+        while client
+            .next_reply()
+            .is_some_and(|it| it.to_refusal().is_none())
+        {}
+        let has_copied = primary.database(StoredDatabase(1)).cells.keys() == 1;
+        assert_eq!(source.last_record(), before);
+        cut_links(&primary, "0");
+        has_copied
+    });
     primary.client().wait_for_value("key", "1");
 }
 
