@@ -8,6 +8,7 @@
 mod allocator;
 mod backup;
 mod cluster;
+mod command_line;
 mod compare;
 mod copy;
 mod crds;
@@ -22,6 +23,7 @@ mod ping;
 mod search;
 mod telemetry;
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -35,6 +37,7 @@ use tandem_local::process::table::enter_own_session;
 use tandem_local::run::Local;
 use tandem_local::status::Format;
 use tandem_node::process::call_filter;
+use tandem_node::process::service::ARGUMENTS;
 use tandem_node::stats::LOG_LINES_DROPPED;
 use tandem_operator_core::tools::compare::EXIT_DIFFERENT;
 use tandem_operator_core::traces::Exporter;
@@ -138,10 +141,13 @@ fn main() -> ExitCode {
     // Fails only if a provider is installed already.
     #[expect(deprecated, reason = "see `tandem_client::tls::provider`")]
     drop(rustls::crypto::ring::default_provider().install_default());
-    if tandem_plugin::is_plugin_name(std::env::args_os().next().as_deref()) {
-        return run_plugin(tandem_plugin::parse_arguments());
-    }
-    match run(Cli::parse().command) {
+    let command = if tandem_plugin::is_plugin_name(ARGUMENTS.first().map(OsString::as_os_str)) {
+        Command::Kubectl(tandem_plugin::parse_arguments())
+    } else {
+        Cli::parse().command
+    };
+    command_line::hide_secrets(&ARGUMENTS);
+    match run(command) {
         Ok(code) => code,
         Err(error) => {
             tracing::debug!(?error, "ended with an error");

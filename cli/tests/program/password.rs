@@ -1,4 +1,4 @@
-//! A server reads its password from the environment as the operator reads it from a Secret.
+//! A server reads its password from the environment as the operator reads it from a Secret, and shows none to `ps`.
 
 use std::time::Duration;
 
@@ -22,4 +22,15 @@ async fn a_server_ignores_the_line_end_of_its_password_and_nothing_else() {
         }
     };
     tokio::time::timeout(limit, log_in).await.unwrap();
+}
+
+#[test]
+fn no_secret_stays_in_the_command_line() {
+    let secrets = [("masterauth", "hunter1"), ("link-secret", "hunter2")];
+    let server = Server::start(&secrets).unwrap();
+    let shown = std::fs::read_to_string(format!("/proc/{}/cmdline", server.id())).unwrap();
+    assert!(
+        shown.contains("link-secret") && !shown.contains("hunter"),
+        "{shown}"
+    );
 }

@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use rustix::process::{Signal, getpid, kill_process, setsid};
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fs::Permissions;
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::linux::net::SocketAddrExt as _;
@@ -10,6 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+use std::sync::LazyLock;
 use tandem_config::{Config, Supervised};
 
 /// Set in the background process of `daemonize yes`.
@@ -56,10 +57,13 @@ pub fn run(config: &Config, serve: impl FnOnce() -> anyhow::Result<()>) -> anyho
     serve()
 }
 
+/// The command line as it was given. The program overwrites the secrets in the one that the system shows.
+pub static ARGUMENTS: LazyLock<Vec<OsString>> = LazyLock::new(|| std::env::args_os().collect());
+
 /// Starts the background process, and shows its standard error until it is ready or has ended.
 fn start_daemon() -> anyhow::Result<()> {
     let mut daemon = Command::new(std::env::current_exe()?)
-        .args(std::env::args_os().skip(1))
+        .args(ARGUMENTS.iter().skip(1))
         .env(DAEMON_VARIABLE, "1")
         .stdin(Stdio::null())
         .stdout(Stdio::null())
