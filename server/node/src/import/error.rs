@@ -86,6 +86,14 @@ impl ImportError {
         })
     }
 
+    /// Whether the message can quote the user's data, which the log must not show.
+    pub(super) fn may_name_keys(&self) -> bool {
+        matches!(
+            self,
+            Self::Snapshot(_) | Self::Command { .. } | Self::LongKey { .. }
+        )
+    }
+
     /// Returns the message with its causes, in one line.
     pub(crate) fn into_line(self) -> String {
         let text = format!("{:#}", anyhow::Error::new(self)).replace(":\n", ": ");

@@ -45,9 +45,15 @@ impl Follower<'_> {
         while !self.blocking.cancel.is_cancelled() {
             let Err(error) = self.session();
             let is_transient = matches!(error, ImportError::Connection(_));
+            let names_keys = error.may_name_keys();
             let error = error.into_line();
             if !is_transient {
-                tracing::error!(source = %self.source.target, error, "import failed");
+                let shown = if names_keys {
+                    "see INFO replication"
+                } else {
+                    &error
+                };
+                tracing::error!(source = %self.source.target, error = shown, "import failed");
                 // If this cannot be written, a cut-over cannot be written either.
                 drop(self.set_incomplete(true));
                 self.enter(Phase::Failed, Some(error));

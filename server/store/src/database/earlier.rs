@@ -29,7 +29,7 @@ pub(super) fn convert(tree: &Tree, origins: &Origins) -> Result<Counts, TreeErro
                 Err(error) => {
                     tracing::error!(
                         error = &error as &dyn std::error::Error,
-                        key = %key.escape_ascii(),
+                        hash = ?stored.hash,
                         tree = tree.name(),
                         "failed to convert a damaged key; it is not counted, and commands on it will fail"
                     );
