@@ -4,8 +4,8 @@
 # shellcheck source=e2e/cluster/lib/ready_built.sh
 source e2e/cluster/lib/ready_built.sh
 
-# Release 0.2.0, from which `upgrades` starts if no earlier commit has a tag.
-LAST_UNTAGGED_RELEASE=9b2ca238
+# Release 0.3.0, from which `upgrades` starts if no earlier commit has a tag.
+LAST_UNTAGGED_RELEASE=1c861426
 
 # start_cluster SUITE...: lists the stories of these suites in `$WORK/ignored`, and starts a cluster with this build.
 start_cluster() {

@@ -8,7 +8,6 @@
 //! archive/         a backup and the archived log that lead to the same data, at the time in `archive.time`
 //! source.link      bytes from the primary to a replica: handshake, full resync, records
 //! replica.link     bytes in the other direction
-//! refusal.link     link format 1 only: the answer to a newer greeting, after which the replica dials again
 //! status.json      `TANDEM STATUS` of both
 //! replies.json     queries, and the replies of the primary
 //! local/           directory of `tandem local`, with its manifest `local.yaml` and the replies in `local.json`
@@ -43,6 +42,9 @@ use record::{
     sharded_spec, start_archiver, tar,
 };
 
+/// The release from which a rolling upgrade works.
+const PREVIOUS: &str = "0.3.0";
+
 /// Runs a check on the unpacked archive of each release that has this part.
 fn for_each_release(part: &str, check: impl Fn(&Path) -> Result<()>) -> Result<()> {
     let _story = Story::begin();
@@ -57,6 +59,15 @@ fn for_each_release(part: &str, check: impl Fn(&Path) -> Result<()>) -> Result<(
     }
     ensure!(checked > 0, "no release has `{part}`");
     Ok(())
+}
+
+/// Runs a check on the unpacked archive of the previous release.
+fn with_previous_release(check: impl Fn(&Path) -> Result<()>) -> Result<()> {
+    let _story = Story::begin();
+    let files = tempfile::tempdir()?;
+    let archive = Path::new(ARCHIVES).join(format!("{PREVIOUS}.tar.gz"));
+    tar("-xzf", &archive, files.path())?;
+    check(files.path())
 }
 
 fn recorded_replies(file: &Path) -> Result<BTreeMap<String, String>> {
@@ -267,16 +278,10 @@ fn an_old_log_archive_is_restored_and_continued() -> Result<()> {
 #[test]
 #[ignore = "long"]
 fn a_replica_follows_an_old_primary() -> Result<()> {
-    for_each_release("source.link", |files| {
+    with_previous_release(|files| {
         let (replica, listener) = dialling_replica()?;
-        let mut links = Vec::new();
-        for part in ["refusal.link", "source.link"] {
-            if files.join(part).exists() {
-                let mut link = accept(&listener)?;
-                link.write_all(&fs::read(files.join(part))?)?;
-                links.push(link);
-            }
-        }
+        let mut link = accept(&listener)?;
+        link.write_all(&fs::read(files.join("source.link"))?)?;
         let replies = recorded_replies(&files.join("replies.json"))?;
         wait_for("the recorded data", TIMEOUT, || {
             check_replies(replica.instance(), &replies).map(Some)
@@ -287,7 +292,7 @@ fn a_replica_follows_an_old_primary() -> Result<()> {
 
 #[test]
 fn a_primary_accepts_the_handshake_of_an_old_replica() -> Result<()> {
-    for_each_release("replica.link", |files| {
+    with_previous_release(|files| {
         let primary = start_on_data(files)?;
         let mut link = TcpStream::connect(("127.0.0.1", primary.port() + ports::LINK_OFFSET))?;
         link.write_all(&fs::read(files.join("replica.link"))?)?;

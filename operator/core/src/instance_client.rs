@@ -13,6 +13,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use tandem_client::anonymous;
 use tandem_plan::Address;
 use tandem_proto::admin::{
     AdminCommand, ArchiveCommand, BulkCommand, CutOverCommand, Peer, QuorumCommand, RwCommand,
@@ -116,7 +117,7 @@ pub struct InstanceClient {
 }
 
 impl InstanceClient {
-    /// Connects without TLS. `response_timeout` applies to the login and to each command.
+    /// Connects without a certificate. `response_timeout` applies to the login and to each command.
     pub async fn connect(
         address: &Address,
         password: Option<&str>,
@@ -457,7 +458,7 @@ impl InstanceClient {
     }
 }
 
-/// Opens a connection. TLS and `AUTH` need the instance to run, so together they get as much time as a command.
+/// Opens an encrypted connection. TLS and `AUTH` need the instance to run, so together they get as much time as a command.
 async fn log_in(
     address: &Address,
     access: &Access,
@@ -469,6 +470,9 @@ async fn log_in(
     let stream = connected.map_err(|_| Failure::Timeout(CONNECT_TIMEOUT))??;
     let login = async {
         let mut connection = access.connect(stream).await?;
+        if access.identity.is_none() {
+            connection = Box::pin(anonymous::encrypt(connection)).await?;
+        }
         if let Some(password) = password {
             connection.authenticate(password, response_timeout).await?;
         }
@@ -498,13 +502,23 @@ mod tests {
         (listener, address)
     }
 
+    /// Accepts the operator, as an instance does.
+    async fn accept(listener: &TcpListener) -> impl tandem_client::Stream + use<> {
+        let (mut socket, _) = listener.accept().await.unwrap();
+        let mut request = [0; anonymous::REQUEST.len()];
+        socket.read_exact(&mut request).await.unwrap();
+        assert_eq!(request, anonymous::REQUEST);
+        socket.write_all(anonymous::CONSENT).await.unwrap();
+        anonymous::accept(socket).await.unwrap()
+    }
+
     #[tokio::test]
     async fn a_stalled_leader_probes_but_sends_no_other_command() {
         let (listener, address) = listen().await;
         let access = Access::default();
         let login = InstanceClient::connect_with_any(&address, &access, PATIENCE);
-        let mut client = login.await.unwrap();
-        let (mut instance, _) = listener.accept().await.unwrap();
+        let (client, mut instance) = tokio::join!(login, accept(&listener));
+        let mut client = client.unwrap();
         let before_stall = Instant::now().checked_sub(Duration::from_secs(2));
         access.mandate.begin(before_stall.unwrap());
 
@@ -517,9 +531,10 @@ mod tests {
         assert!(matches!(changed, Err(Error::Deposed(_))));
 
         drop(client);
-        let mut received = String::new();
-        instance.read_to_string(&mut received).await.unwrap();
-        assert_eq!(received, "*2\r\n$6\r\nTANDEM\r\n$6\r\nSTATUS\r\n");
+        let mut received = Vec::new();
+        let end = instance.read_to_end(&mut received).await.unwrap_err();
+        assert_eq!(end.kind(), std::io::ErrorKind::UnexpectedEof);
+        assert_eq!(received, b"*2\r\n$6\r\nTANDEM\r\n$6\r\nSTATUS\r\n");
     }
 
     #[tokio::test]
@@ -530,8 +545,8 @@ mod tests {
             ..Access::default()
         };
         let instance = async {
-            let (mut first, _) = listener.accept().await.unwrap();
-            let (second, _) = listener.accept().await.unwrap();
+            let mut first = accept(&listener).await;
+            let second = accept(&listener).await;
             first.read_u8().await.unwrap();
             first.write_all(b"+OK\r\n").await.unwrap();
             [first, second]

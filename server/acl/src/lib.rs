@@ -18,7 +18,7 @@ pub use error::{FileError, Reason, RuleError};
 pub use file::parse_file;
 pub use missing::is_missing_command;
 pub use selector::{DefaultChannels, Selector};
-pub use user::{DEFAULT_USER, User, is_user_name, replayable};
+pub use user::{DEFAULT_USER, User, is_user_name, password_hash, replayable};
 
 #[cfg(test)]
 mod tests;

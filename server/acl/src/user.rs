@@ -93,9 +93,9 @@ impl User {
             b"resetpass" => self.passwords = Some(Vec::new()),
             b"clearselectors" => self.selectors.truncate(1),
             b"reset" => *self = Self::new(channels),
-            [b'>', ..] => self.add_password(hash(&rule[1..])),
+            [b'>', ..] => self.add_password(password_hash(&rule[1..])),
             [b'#', ..] => self.add_password(parse_hash(&rule[1..])?),
-            [b'<', ..] => self.remove_password(&hash(&rule[1..]))?,
+            [b'<', ..] => self.remove_password(&password_hash(&rule[1..]))?,
             [b'!', ..] => self.remove_password(&parse_hash(&rule[1..])?)?,
             [b'(', .., b')'] => {
                 let mut selector = Selector::new(channels);
@@ -174,7 +174,12 @@ impl User {
     /// Whether a client can log in with this password.
     pub fn accepts(&self, password: &[u8]) -> bool {
         // The duration of a comparison of hashes does not help to guess a password.
-        self.is_open() || (self.is_enabled && self.hashes().contains(&hash(password)))
+        self.is_open() || self.accepted_hashes().contains(&password_hash(password))
+    }
+
+    /// Returns the hashes of the passwords with which a client can log in.
+    pub fn accepted_hashes(&self) -> &[String] {
+        if self.is_enabled { self.hashes() } else { &[] }
     }
 
     /// Whether a client can log in without a password.
@@ -255,8 +260,10 @@ pub fn replayable(rules: &[&[u8]]) -> Vec<Vec<u8>> {
             continue;
         }
         match rule {
-            [b'>', password @ ..] => result.push(format!("#{}", hash(password)).into_bytes()),
-            [b'<', password @ ..] => result.extend(removal(hash(password).as_bytes())),
+            [b'>', password @ ..] => {
+                result.push(format!("#{}", password_hash(password)).into_bytes());
+            }
+            [b'<', password @ ..] => result.extend(removal(password_hash(password).as_bytes())),
             [b'!', hashed @ ..] => result.extend(removal(hashed)),
             _ => result.push(rule.to_vec()),
         }
@@ -276,7 +283,8 @@ fn united<T: Clone + PartialEq>(own: &[T], theirs: &[T]) -> Vec<T> {
     own.iter().chain(added).cloned().collect()
 }
 
-fn hash(password: &[u8]) -> String {
+/// Returns the form in which a password is stored.
+pub fn password_hash(password: &[u8]) -> String {
     HEXLOWER.encode(&Sha256::digest(password))
 }
 

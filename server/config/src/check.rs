@@ -350,17 +350,6 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
                 .to_owned(),
         );
     }
-    let has_user = config
-        .masteruser
-        .as_ref()
-        .is_some_and(|user| user != DEFAULT_USER);
-    if has_user && config.link_secret.is_none() {
-        warnings.push(
-            "`masteruser` does not apply to the links between Tandem servers; set the \
-             same `link-secret` on both, or `masterauth` to the primary's `requirepass`"
-                .to_owned(),
-        );
-    }
     if config.sync_window_size != WINDOW_RECORDS {
         warnings.push("`sync-window-size` is deprecated; use `sync-window-bytes`".to_owned());
     }

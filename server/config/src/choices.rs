@@ -11,6 +11,17 @@ pub enum AuthClients {
     Optional,
 }
 
+/// The clients that may run `DEBUG`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DebugAccess {
+    /// All whose user may.
+    Yes,
+    /// Only those on this machine.
+    Local,
+    /// None.
+    No,
+}
+
 /// When the log is synced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum AppendFsync {

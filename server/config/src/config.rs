@@ -2,8 +2,8 @@
 
 use crate::address::{Address, BindAddress};
 use crate::choices::{
-    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnAbsentSite, OnLostPlace,
-    Supervised,
+    AppendFsync, AuthClients, BootRole, DebugAccess, DirectReads, LogLevel, OnAbsentSite,
+    OnLostPlace, Supervised,
 };
 use crate::events::EventClasses;
 use crate::output::ClientsBound;
@@ -139,6 +139,7 @@ pub struct Config {
 
     /// Whether a server without a password refuses connections from other machines.
     pub protected_mode: bool,
+    pub enable_debug_command: DebugAccess,
     /// Password of clients; `None` if they need none.
     pub requirepass: Option<Secret>,
     /// Previous password, which remains valid while passwords are changed.
@@ -164,8 +165,6 @@ pub struct Config {
     pub masteruser: Option<String>,
     /// File with `masterauth`.
     pub masterauth_file: Option<PathBuf>,
-    /// Whether a source that knows only the first link protocol gets `masterauth` in clear text.
-    pub link_allow_cleartext: bool,
     /// Secret that both sides of a link have to prove. If it is `None`, links use the passwords
     /// above.
     pub link_secret: Option<Secret>,
@@ -363,6 +362,7 @@ impl Default for Config {
             conflict_journal_values: true,
             maxmemory_clients: ClientsBound::Auto,
             protected_mode: true,
+            enable_debug_command: DebugAccess::Yes,
             requirepass: None,
             requirepass_previous: None,
             requirepass_file: None,
@@ -376,7 +376,6 @@ impl Default for Config {
             masterauth: None,
             masteruser: None,
             masterauth_file: None,
-            link_allow_cleartext: false,
             link_secret: None,
             link_secret_previous: None,
             link_secret_file: None,
@@ -469,6 +468,17 @@ impl Config {
             taken: self.passwords().cloned().collect(),
             is_mutual: false,
         }
+    }
+
+    /// Whether clients can connect over TCP only with TLS.
+    pub fn is_tls_only(&self) -> bool {
+        self.port == 0 && self.tls_port != 0 && !self.tls_allow_plaintext
+    }
+
+    /// Whether links use certificates. Where every client needs one, so does an instance that has no `link-secret`.
+    pub fn links_use_certificates(&self) -> bool {
+        let clients_need_one = self.is_tls_only() && self.tls_auth_clients == AuthClients::Yes;
+        self.tls_replication || (clients_need_one && self.link_secret.is_none())
     }
 
     /// Whether protected mode rejects a connection from this address. `has_secret` says whether

@@ -238,8 +238,8 @@ static GROUPS: &[Group] = &[
          repl-backlog-disk-reserve force-backlog-disk-reserve enable-keydb-fastsync \
          multi-master-no-forward replica-quorum",
     ),
-    warned(
-        "replication is asynchronous; use `WAIT` and `min-replicas-to-write`",
+    refused(
+        "for writes that wait for replicas, list the instances in `sync-voters`, and remove the key",
         &[("replication-num", "0"), ("consensus-level", "0")],
         "",
     ),
@@ -274,7 +274,12 @@ static GROUPS: &[Group] = &[
         "use `logfile` and `loglevel`",
         &[],
         "log-path log-level syslog-ident syslog-facility slowlog-write-errorlog \
-         log-retention-time log-net-activities log-timestamp-format hide-user-data-from-log",
+         log-retention-time log-net-activities log-timestamp-format",
+    ),
+    ignored(
+        "the log never shows keys or values",
+        &[("hide-user-data-from-log", "yes")],
+        "",
     ),
     ignored(
         "an entry of the slow log has at most 32 arguments of 128 bytes",
@@ -363,9 +368,9 @@ static GROUPS: &[Group] = &[
         &[],
         "root-connection-num",
     ),
-    warned(
-        "disable the command with `rename-command DEBUG \"\"`, or with the ACL rule `-debug`",
-        &[("enable-debug-command", "yes")],
+    ignored(
+        "no password is sent in clear text",
+        &[("link-allow-cleartext", "no")],
         "",
     ),
     ignored(

@@ -44,8 +44,8 @@ mod value;
 
 pub use address::{Address, BindAddress};
 pub use choices::{
-    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnAbsentSite, OnLostPlace,
-    Supervised,
+    AppendFsync, AuthClients, BootRole, DebugAccess, DirectReads, LogLevel, OnAbsentSite,
+    OnLostPlace, Supervised,
 };
 pub use config::Config;
 pub use error::{ConfigError, Origin, SetError};
@@ -59,6 +59,7 @@ pub use output::{ClientsBound, OutputBufferLimit, OutputBufferLimits};
 pub use renames::CommandNames;
 pub use runtime::Effect;
 pub use secret::{LinkSecrets, Secret, is_secret};
+pub use tandem_acl::password_hash;
 pub use tandem_proto::is_host;
 pub use tandem_proto::status::SERVER_ID_MAX;
 pub use throttling::{Threshold, Throttling};

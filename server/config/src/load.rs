@@ -283,14 +283,6 @@ impl Assembly {
                 "remove this line, or remove `requirepass` from a server without a hub or operator",
             ));
         }
-        let is_exposed = config.is_exposed() && !config.protected_mode;
-        if name == DEFAULT_USER && !user.is_open() && is_exposed && config.link_secret.is_none() {
-            return Err(invalid(
-                "`user default` does not protect the replication port, so any machine could copy \
-                 the data",
-                "set `link-secret` on all instances, or `protected-mode yes`",
-            ));
-        }
         config.users.insert(name.clone(), user);
         Ok(())
     }

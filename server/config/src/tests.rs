@@ -262,6 +262,16 @@ fn risky_settings_cause_warnings() {
 }
 
 #[test]
+fn a_key_that_protects_is_honoured_or_refused() {
+    for line in ["replication-num : 2\n", "consensus-level : 1\n"] {
+        assert!(by_file(line).unwrap_err().contains("`sync-voters`"));
+    }
+    let config = by_file("enable-debug-command no\nreplication-num 0\n").unwrap();
+    assert_eq!(config.enable_debug_command, crate::DebugAccess::No);
+    assert_eq!(config.warnings, [""; 0]);
+}
+
+#[test]
 fn names_are_unique_and_every_default_reads_back() {
     let own = keys::all().flat_map(keys::Key::spellings);
     let names: Vec<&str> = own
@@ -297,7 +307,7 @@ fn unusual() -> Config {
         server-id 127\ncluster-id 00112233445566778899aabbccddeeff00112233\nboot-role waiting\n\
         double-master-ip ::2\ndouble-master-port 7002\ndouble-master-server-id 126\n\
         requirepass-previous p\nuserpass u\nuserblacklist KEYS, flushall\nlink-secret s\nlink-secret-previous r\nprotected-mode no\n\
-        duplication-port 9122\nduplication-enabled no\ncluster-enabled yes\nlink-allow-cleartext yes\n\
+        duplication-port 9122\nduplication-enabled no\ncluster-enabled yes\nenable-debug-command local\n\
         tls-allow-plaintext yes\n\
         cluster-emulation seed 6379\n\
         conflict-journal-entries 5\nconflict-journal-values no\n\

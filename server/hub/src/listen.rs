@@ -7,8 +7,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tandem_client::anonymous::{CONSENT, REQUEST};
 use tandem_instance::base::listener::bind_among;
-use tandem_instance::socket;
+use tandem_instance::socket::{self, Socket};
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -103,7 +104,10 @@ async fn serve(node: &Arc<Node>, socket: TcpStream, peer: SocketAddr) -> io::Res
                 continue;
             }
         };
-        if !args.is_empty() {
+        if input == REQUEST && matches!(socket, Socket::Left(_)) {
+            socket.write_all(CONSENT).await?;
+            socket = timeout(UNAUTHENTICATED_TIMEOUT, socket::encrypt_accepted(socket)).await??;
+        } else if !args.is_empty() {
             let words = args.view(&input).iter();
             let words: Vec<String> = words
                 .map(|word| String::from_utf8_lossy(word).into_owned())
@@ -111,6 +115,7 @@ async fn serve(node: &Arc<Node>, socket: TcpStream, peer: SocketAddr) -> io::Res
             node.statistics.commands.fetch_add(1, Ordering::Relaxed);
             let reply = commands::run(node, &mut client, &words).await;
             socket.write_all(&reply).await?;
+            socket.flush().await?;
         }
         input.drain(..consumed);
     }

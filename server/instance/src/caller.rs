@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::time::Duration;
-use tandem_client::{Connection, Error, Stream};
+use tandem_client::{Connection, Error, Stream, anonymous};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::{Refusal, Secret, Value};
@@ -134,17 +134,11 @@ impl Caller {
         if let Some(connection) = self.connection.as_mut().filter(|one| one.is_open()) {
             return connection.call(args, timeout).await;
         }
-        // While TLS is being turned on, the other instance is known to offer it only once the links use it.
-        let is_encrypted = {
-            let config = instance.config.read();
-            config.port == 0 && (config.tls_replication || !config.tls_allow_plaintext)
-        };
-        let Target { host, port } = &self.target;
-        let socket = socket::dial(instance, host, *port, is_encrypted).await?;
-        let connection = Connection::new(socket).with_reply_bytes_max(self.reply_bytes_max);
-        let connection = self.connection.insert(connection);
         let own_password = self.password.clone();
         let own_password = own_password.or_else(|| instance.peer_password(&self.target));
+        let connection = open(instance, &self.target, own_password.is_some()).await?;
+        let connection = connection.with_reply_bytes_max(self.reply_bytes_max);
+        let connection = self.connection.insert(connection);
         if own_password.is_none() && log_in_as_user(instance, connection, timeout).await? {
             return connection.call(args, timeout).await;
         }
@@ -152,6 +146,26 @@ impl Caller {
         let password = password.as_ref().map(Secret::expose);
         connection.call_with_password(password, args, timeout).await
     }
+}
+
+/// Opens a connection, which is encrypted if there is a certificate or a secret.
+async fn open(
+    instance: &Instance,
+    target: &Target,
+    has_password: bool,
+) -> Result<Connection, Error> {
+    let (has_certificate, has_secret) = {
+        let config = instance.config.read();
+        // While TLS is being turned on, the other instance is known to offer it only once the links use it.
+        let is_tls = config.port == 0 && (config.tls_replication || !config.tls_allow_plaintext);
+        (is_tls, !config.link_secrets().given.is_empty())
+    };
+    let socket = socket::dial(instance, &target.host, target.port, has_certificate).await?;
+    let connection = Connection::new(socket);
+    if !has_certificate && (has_secret || has_password) {
+        return Box::pin(anonymous::encrypt(connection)).await;
+    }
+    Ok(connection)
 }
 
 /// Logs in as `masteruser`, and returns whether that has succeeded. The user may exist only on a Redis that is imported.

@@ -1,10 +1,12 @@
-//! Sockets between instances, with or without TLS. With TLS, both sides have certificates.
+//! Sockets between instances: plain, with certificates on both sides, or encrypted [without any](anonymous).
 
 use crate::base::plaintext::opens_with_handshake;
 use crate::base::tls::LinkTls;
 use crate::state::Instance;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use tandem_client::anonymous;
+use tandem_link::proof::Binding;
 use tokio::net::TcpStream;
 use tokio::net::lookup_host;
 use tokio_rustls::{TlsAcceptor, TlsStream};
@@ -12,6 +14,41 @@ use tokio_util::either::Either;
 
 /// A connection between two instances.
 pub type Socket = Either<TcpStream, TlsStream<TcpStream>>;
+
+/// Encrypts an accepted connection from here on, unless it is encrypted already. The caller sets the deadline.
+pub async fn encrypt_accepted(socket: Socket) -> io::Result<Socket> {
+    match socket {
+        Either::Left(plain) => Ok(Either::Right(anonymous::accept(plain).await?.into())),
+        Either::Right(_) => Ok(socket),
+    }
+}
+
+/// The counterpart of [`encrypt_accepted`].
+pub async fn encrypt_dialled(socket: Socket) -> io::Result<Socket> {
+    match socket {
+        Either::Left(plain) => Ok(Either::Right(anonymous::connect(plain).await?.into())),
+        Either::Right(_) => Ok(socket),
+    }
+}
+
+/// Returns the bytes that identify the TLS session; `None` without one.
+pub fn binding(socket: &Socket) -> io::Result<Option<Binding>> {
+    // RFC 9266, section 2.
+    const LABEL: &[u8] = b"EXPORTER-Channel-Binding";
+    let (space, context) = (Binding::default(), Some(&[][..]));
+    let exported = match socket {
+        Either::Left(_) => return Ok(None),
+        Either::Right(TlsStream::Client(stream)) => stream
+            .get_ref()
+            .1
+            .export_keying_material(space, LABEL, context),
+        Either::Right(TlsStream::Server(stream)) => stream
+            .get_ref()
+            .1
+            .export_keying_material(space, LABEL, context),
+    };
+    exported.map(Some).map_err(io::Error::other)
+}
 
 fn certificates(instance: &Instance) -> io::Result<LinkTls> {
     let identity = instance.tls.current();

@@ -19,8 +19,6 @@ pub struct Version {
 }
 
 impl Version {
-    /// There is no greeting, and the hello contains a password in clear text. Release bdce2d8.
-    pub const OLDEST: Self = Self::new(1, 0);
     /// Both sides [prove](crate::proof) a secret. Release cad5cd5.
     pub const PROOFS: Self = Self::new(2, 0);
     /// The receiver reports the progress of its group, for which the source reserves log.
@@ -42,8 +40,10 @@ impl Version {
     /// The receiver can repeat a merge from the steps in the log, and reads
     /// [`Message::Chain`](crate::message::Message::Chain).
     pub const MERGE_STEPS: Self = Self::new(4, 0);
+    /// A link that needs a secret is encrypted, and the password of a user can be that secret.
+    pub const ENCRYPTION: Self = Self::new(5, 0);
     /// The version of this release.
-    pub const CURRENT: Self = Self::MERGE_STEPS;
+    pub const CURRENT: Self = Self::ENCRYPTION;
 
     const fn new(format: u32, revision: u8) -> Self {
         Self { format, revision }
@@ -61,7 +61,7 @@ impl Version {
 
     /// Whether this release can speak it.
     pub fn is_supported(self) -> bool {
-        (Self::OLDEST..=Self::CURRENT).contains(&self)
+        (Self::PROOFS..=Self::CURRENT).contains(&self)
     }
 
     /// Reads the version from the format and the flags of a hello. A bit counts only with all earlier ones.
@@ -77,13 +77,5 @@ impl Version {
     pub(crate) fn flags(self) -> u8 {
         let revision = usize::from(self.min(Self::AUDITS).revision);
         REVISION_BITS[..revision].iter().sum()
-    }
-
-    /// Returns the flags that a hello of this version may have.
-    ///
-    /// The oldest release reads the whole byte as `by_hand`. Any other flag would make a superseded primary adopt the
-    /// epoch of a replica that it has to refuse.
-    pub(crate) fn permitted_flags(self) -> u8 {
-        if self < Self::PROOFS { 1 } else { u8::MAX }
     }
 }

@@ -27,7 +27,7 @@ pub use hello::{
     FullMode, Hello, HelloDatabase, Lead, Refusal, RefuseCode, Verdict, Welcome, WelcomeDatabase,
 };
 pub use lane::Lane;
-pub use opening::{OPENING_BYTES_MAX, Opening, agreed_format};
+pub use opening::{OPENING_BYTES_MAX, agreed_format};
 pub use packed::{PackedRecords, RecordsFrame};
 pub use repair::{RangeAnswer, RangeRequest};
 
@@ -37,7 +37,7 @@ use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
 use std::collections::BTreeSet;
 use tandem_merge::{Origin, OriginIndex, SparseVector};
-use tandem_proto::{InstanceId, StoredDatabase};
+use tandem_proto::{InstanceId, Secret, StoredDatabase};
 use tandem_store::Lsn;
 
 /// Marks an unsolicited `Pong`, by which a receiver reports that a long frame is still arriving.
@@ -102,11 +102,13 @@ pub struct Ack {
 pub enum Message<'a> {
     /// Request of the source for a proof.
     Challenge(Challenge),
-    /// The receiver's proofs, one for each secret that it knows.
+    /// The receiver's proofs of the secrets that it knows.
     Proofs(Vec<Proof>),
     /// Acceptance of the receiver, with the source's proof for the common secret unless no proof
     /// was required.
     Proved(Option<Proof>),
+    /// The password whose hash both sides have proved.
+    Password(Secret),
     /// Identity and data of the dialling side.
     Hello(Box<Hello>),
     /// Answer to an accepted hello.

@@ -4,12 +4,17 @@
 //! receiver (dials)                          source
 //!   Greeting: format, nonce ──────────────▶
 //!   ◀───────────── Challenge: format, nonce, whether a proof is required
-//!   Proofs: one for each of its secrets ──▶ looks for a proof of one of its own secrets
-//!   ◀────────── Proved: the source's proof of that secret; or Refuse
+//!   ◀═══ TLS begins, if a proof is required ═══▶
+//!   Proofs: two for each of its secrets ──▶ looks for a proof of a secret or hash that it has
+//!   ◀────────── Proved: the source's proof of the same; or Refuse
+//!   Password, if that was a hash ─────────▶
 //! ```
 //!
-//! The secret itself is never sent, and a recorded proof cannot be replayed: it covers the nonces and protocol versions
-//! of both sides, and which side made it.
+//! A proof covers the nonces and protocol versions of both sides, which side made it, and the TLS session. So it cannot
+//! be replayed, and a third party that relays it between two sessions is refused by both.
+//!
+//! Of the password of a user, the source has only the hash. The receiver therefore proves each secret and its hash. A
+//! hash does not let a client in, so the receiver then sends the password, to a source that has proved the hash.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
@@ -18,9 +23,11 @@ use sha2::Sha256;
 pub type Nonce = [u8; 32];
 /// HMAC-SHA256 of a [`Transcript`].
 pub type Proof = [u8; 32];
+/// Bytes that only the two ends of one TLS session know (RFC 9266).
+pub type Binding = [u8; 32];
 
-/// Maximum number of proofs in a message: for the current and the previous secret, with two to spare.
-pub const PROOFS_MAX: usize = 4;
+/// Maximum number of proofs in a message: for four secrets and their hashes.
+pub const PROOFS_MAX: usize = 8;
 
 /// Domain separation from other uses of the same secret.
 const DOMAIN: &[u8] = b"tandem link\0";
@@ -61,6 +68,8 @@ pub struct Transcript {
     pub greeting: Greeting,
     /// Message of the source.
     pub challenge: Challenge,
+    /// The TLS session, if the proofs are sent in one.
+    pub binding: Option<Binding>,
 }
 
 impl Transcript {
@@ -90,6 +99,7 @@ impl Transcript {
         let Self {
             greeting,
             challenge,
+            binding,
         } = self;
         let mut mac =
             Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
@@ -99,6 +109,9 @@ impl Transcript {
         mac.update(&greeting.nonce);
         mac.update(&challenge.format.to_le_bytes());
         mac.update(&challenge.nonce);
+        if let Some(binding) = binding {
+            mac.update(binding);
+        }
         mac
     }
 }
@@ -118,6 +131,7 @@ mod tests {
                 nonce: [2; 32],
                 is_required: true,
             },
+            binding: Some([3; 32]),
         }
     }
 
@@ -142,12 +156,14 @@ mod tests {
             !exchange.is_proof(Side::Source, b"secret", &proof),
             "a side cannot send back what it was sent"
         );
-        let others: [fn(&mut Transcript); 5] = [
+        let others: [fn(&mut Transcript); 7] = [
             |exchange| exchange.greeting.nonce[31] ^= 1,
             |exchange| exchange.challenge.nonce[0] ^= 1,
             |exchange| exchange.greeting.format = 3,
             |exchange| exchange.challenge.format = 1,
             |exchange| exchange.challenge.is_required = false,
+            |exchange| exchange.binding = Some([4; 32]),
+            |exchange| exchange.binding = None,
         ];
         for change in others {
             let mut other = exchange;

@@ -79,9 +79,7 @@ fn ask_shards(shared: &Arc<Shared>) -> JoinSet<()> {
 }
 
 async fn version_of(shared: &Shared, target: &Target) -> Option<Version> {
-    let mut socket = connect(shared, target).await.ok()?;
-    let source = introduce(&shared.settings_for(target), &mut socket)
-        .await
-        .ok()?;
+    let socket = connect(shared, target).await.ok()?;
+    let (_, source) = introduce(&shared.settings_for(target), socket).await.ok()?;
     Some(source.version)
 }

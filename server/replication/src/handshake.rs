@@ -1,5 +1,6 @@
 //! The start of a link, on both sides.
 
+pub(crate) mod admission;
 pub mod authenticate;
 pub(crate) mod copies;
 pub mod lost;

@@ -48,4 +48,4 @@ pub(crate) mod transport;
 
 pub use links::Links;
 pub use node::{CommandPause, Node};
-pub use state::client_state::ClientState;
+pub use state::client_state::{Administrator, ClientState};

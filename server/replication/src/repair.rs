@@ -19,7 +19,6 @@ use crate::receiver::receive::{Failure, connect};
 use crate::state::shared::Shared;
 use crate::transport::wire::{WireError, read_frame, write_bytes};
 use tandem_instance::base::machine::uptime_ms;
-use tandem_instance::earlier;
 use tandem_instance::identity::Target;
 use tandem_instance::socket::Socket;
 
@@ -165,9 +164,8 @@ async fn fetch(
 ) -> Result<Vec<u8>, Failure> {
     shared.check_not_cut()?;
     let settings = shared.settings_for(source);
-    let mut socket = connect(shared, source).await?;
-    let version = introduce(&settings, &mut socket).await?.version;
-    earlier::links::check_repairs(version)?;
+    let socket = connect(shared, source).await?;
+    let (mut socket, _) = introduce(&settings, socket).await?;
     let mut buffer = Vec::new();
     request.encode(&mut buffer);
     write_bytes(&mut socket, &buffer, settings.timeout).await?;

@@ -4,11 +4,11 @@
 
 use crate::keyspace::{Keyspace, encoded};
 use tandem_link::message::{
-    CALL_BYTES_MAX, Call, FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Opening, PackedRecords, Verdict,
+    CALL_BYTES_MAX, Call, FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, PackedRecords, Verdict,
     WelcomeDatabase, check_frame, frame_length, put_frame,
 };
 use tandem_link::neighbours::{Card, Neighbour, Neighbours, Search};
-use tandem_link::proof::Challenge;
+use tandem_link::proof::{Challenge, Greeting};
 use tandem_link::reservations::Start;
 use tandem_link::{
     Ack, Frontier, FullMode, Hello, HelloDatabase, Message, Owner, Refusal, RefuseCode,
@@ -29,7 +29,7 @@ pub(super) fn check(input: &[u8]) -> bool {
         check_call(&call);
         return true;
     }
-    let opening = Opening::decode(input);
+    let opening = Greeting::decode(input);
     let Ok(message) = Message::decode(input) else {
         return opening.is_ok();
     };
@@ -126,7 +126,6 @@ fn handshake() -> [Message<'static>; 5] {
         merges_lost_place: true,
         host: "h".to_owned(),
         port: 6379,
-        password: vec![7; 32],
         databases: vec![HelloDatabase {
             number: StoredDatabase(0),
             origins: origins.clone(),

@@ -98,6 +98,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         "tandem-hub",
         &[
             "tandem-proto",
+            "tandem-client",
             "tandem-config",
             "tandem-lock",
             "tandem-store",

@@ -1,5 +1,7 @@
 //! Servers without an operator are upgraded under load, and fail and return while two releases run.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -22,9 +24,10 @@ fn pace() -> Pace {
     }
 }
 
-/// Starts a server of the previous release, with a short log.
+/// Starts a server of the previous release, with a short log and a secret for its links.
 fn start_previous(port: u16, options: &[(&str, &str)]) -> Result<Server> {
-    let mut server = Server::prepare(port, &[SHORT_LOG, options].concat())?;
+    let secret = [("link-secret", "of both releases")];
+    let mut server = Server::prepare(port, &[SHORT_LOG, &secret, options].concat())?;
     server.set_binary(Some(binary::previous()?));
     server.start_again()?;
     Ok(server)
@@ -198,6 +201,15 @@ fn sites_merge_during_their_upgrade_after_their_logs_are_gone() -> Result<()> {
     let story = Story::begin();
     let ports = [ports::free()?, ports::free()?];
     let lines = [Proxy::to_links_of(ports[0])?, Proxy::to_links_of(ports[1])?];
+    // The number of chunks that show a key of the writers.
+    let readable = Arc::new(AtomicU64::new(0));
+    for line in &lines {
+        let readable = Arc::clone(&readable);
+        line.observe(move |chunk, _| {
+            let is_readable = chunk.array_windows().any(|it| it == b"ledger:");
+            readable.fetch_add(is_readable.into(), Ordering::Relaxed);
+        });
+    }
     let mut sites = [
         Site::start(1, ports[0], lines[1].port())?,
         Site::start(2, ports[1], lines[0].port())?,
@@ -227,8 +239,10 @@ fn sites_merge_during_their_upgrade_after_their_logs_are_gone() -> Result<()> {
 
     upgrade(&mut sites[0].replica)?;
     upgrade(&mut sites[1].primary)?;
+    ensure!(readable.swap(0, Ordering::Relaxed) > 0, "no key was seen");
     writers.wait_for_more(SOME)?;
     exchange(&mut sites, &instances)?;
+    ensure!(readable.load(Ordering::Relaxed) == 0, "a link is plain");
     let ledger = writers.finish()?;
     story.says(check_nothing_is_lost(&ledger, &instances, EQUAL_TIMEOUT)?);
     for load in &loads {

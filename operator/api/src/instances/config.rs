@@ -89,7 +89,7 @@ pub const START_KEYS: [&str; 15] = [
     "member-absence-bound",
     "disable-thp",
     "loglevel",
-    "link-allow-cleartext",
+    "enable-debug-command",
 ];
 
 /// A key that can be changed without a restart.

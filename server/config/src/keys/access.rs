@@ -1,7 +1,7 @@
 //! Keys that control access: passwords, users and the secrets of links.
 
 use super::Change::{AtRunTime, AtStart};
-use super::words::CHANNEL_WORDS;
+use super::words::{CHANNEL_WORDS, DEBUG_WORDS};
 use super::{Key, Read, key, read, show};
 use crate::Secret;
 use crate::{limited_user, value};
@@ -113,10 +113,10 @@ pub(super) static KEYS: &[Key] = &[
         |c| show::path(c.link_secret_file.as_ref())
     ),
     key!(
-        "link-allow-cleartext",
+        "enable-debug-command",
         AtStart,
         One,
-        |c, v| c.link_allow_cleartext = value::flag(v)?,
-        |c| show::yes_no(c.link_allow_cleartext)
+        |c, v| c.enable_debug_command = value::choice(v, DEBUG_WORDS)?,
+        |c| show::word(DEBUG_WORDS, c.enable_debug_command)
     ),
 ];

@@ -1,8 +1,8 @@
 //! Spellings of the values of keys that offer a choice.
 
 use crate::{
-    AppendFsync, AuthClients, BootRole, DirectReads, LogLevel, OnAbsentSite, OnLostPlace,
-    Supervised,
+    AppendFsync, AuthClients, BootRole, DebugAccess, DirectReads, LogLevel, OnAbsentSite,
+    OnLostPlace, Supervised,
 };
 use tandem_acl::DefaultChannels;
 
@@ -20,6 +20,11 @@ pub(super) const AUTH_CLIENTS_WORDS: &[(&str, AuthClients)] = &[
     ("yes", AuthClients::Yes),
     ("no", AuthClients::No),
     ("optional", AuthClients::Optional),
+];
+pub(super) const DEBUG_WORDS: &[(&str, DebugAccess)] = &[
+    ("yes", DebugAccess::Yes),
+    ("local", DebugAccess::Local),
+    ("no", DebugAccess::No),
 ];
 pub(super) const CHANNEL_WORDS: &[(&str, DefaultChannels)] = &[
     ("resetchannels", DefaultChannels::None),

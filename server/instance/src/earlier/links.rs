@@ -1,57 +1,9 @@
 //! Adapts links to earlier releases, and refuses those that cannot work.
 
-use tandem_config::LinkSecrets;
 use tandem_link::message::Lead;
 use tandem_link::{Refusal, RefuseCode, Version};
 use tandem_store::Store;
 use tandem_store::earlier::EarlierReceiver;
-
-/// Returns the version for a source that has refused the greeting.
-///
-/// Such a source needs the password in clear text, and any server can claim to be one. So that is only allowed by a
-/// setting, and never for a link secret.
-pub fn fall_back(secrets: &LinkSecrets, allows_cleartext: bool) -> Result<Version, Refusal> {
-    if secrets.is_mutual {
-        let text = "the source runs a release that does not know `link-secret`; upgrade it, or remove \
-                    `link-secret` here until then";
-        return Err(Refusal::new(RefuseCode::Format, text));
-    }
-    if !secrets.given.is_empty() && !allows_cleartext {
-        let text = "the source runs a release that needs the password in clear text; upgrade it, or start \
-                    this instance with `link-allow-cleartext yes` until then";
-        return Err(Refusal::new(RefuseCode::Format, text));
-    }
-    Ok(Version::OLDEST)
-}
-
-/// Returns the password for a hello, which is empty unless the source takes no proofs.
-pub fn cleartext_password(secrets: &LinkSecrets, version: Version) -> Vec<u8> {
-    match secrets.given.first() {
-        Some(secret) if version < Version::PROOFS => secret.expose().into(),
-        _ => Vec::new(),
-    }
-}
-
-/// Whether a receiver that has sent this password in place of a proof is let in. All secrets are compared, so that the
-/// time does not show which one matches.
-pub fn accepts_password(secrets: &LinkSecrets, password: &[u8]) -> bool {
-    let mut is_accepted = secrets.taken.is_empty();
-    for secret in &secrets.taken {
-        is_accepted |= secret.is_matched_by(password);
-    }
-    is_accepted
-}
-
-/// Fails if the source of a repair has refused the greeting, which a request has to follow.
-pub fn check_repairs(version: Version) -> Result<(), Refusal> {
-    if version >= Version::PROOFS {
-        return Ok(());
-    }
-    Err(Refusal::new(
-        RefuseCode::Format,
-        "it runs an earlier release",
-    ))
-}
 
 /// Returns the role for a welcome. A receiver without quorum mode could not decode one that names a role.
 pub fn lead_for(version: Version, lead: Lead) -> Lead {

@@ -40,6 +40,7 @@ pub fn admit(mut message: Message<'_>, number: StoredDatabase) -> Option<Message
         Message::Challenge(_)
         | Message::Proofs(_)
         | Message::Proved(_)
+        | Message::Password(_)
         | Message::Refuse(_)
         | Message::Reservations { .. }
         | Message::Chain(_)

@@ -12,7 +12,7 @@ use crate::proof::{Challenge, PROOFS_MAX, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, SparseVector};
-use tandem_proto::StoredDatabase;
+use tandem_proto::{Secret, StoredDatabase};
 use tandem_store::Lsn;
 
 /// Type bytes. Their numbers are never reused.
@@ -51,6 +51,7 @@ pub(super) mod kind {
     pub(in crate::message) const CONFLICTS: u8 = 32;
     pub(in crate::message) const FRESHNESS: u8 = 33;
     pub(in crate::message) const CHAIN: u8 = 34;
+    pub(in crate::message) const PASSWORD: u8 = 35;
     pub(in crate::message) const RANGE_REQUEST: u8 = 40;
     pub(in crate::message) const RANGE_ANSWER: u8 = 41;
     pub(in crate::message) const CALL: u8 = 42;
@@ -140,15 +141,14 @@ impl Message<'_> {
                 put_prefixed(out, channel);
                 out.extend_from_slice(payload);
             }
-            Self::Bye { reason } => {
-                out.push(kind::BYE);
-                put_prefixed(out, reason.as_bytes());
-            }
+            Self::Bye { reason } => put_prefixed(tagged(out, kind::BYE), reason.as_bytes()),
             Self::Chain(names) => put_ids(names, tagged(out, kind::CHAIN)),
             Self::Conflicts { packed } => tagged(out, kind::CONFLICTS).extend_from_slice(packed),
             Self::Freshness(report) => report.encode(tagged(out, kind::FRESHNESS)),
             Self::AuditQuestion { .. } | Self::AuditAnswer { .. } => self.put_audit(out),
-            Self::Challenge(_) | Self::Proofs(_) | Self::Proved(_) => self.put_proof(out),
+            Self::Challenge(_) | Self::Proofs(_) | Self::Proved(_) | Self::Password(_) => {
+                self.put_proof(out);
+            }
             Self::Beacon { .. } | Self::Vote { .. } | Self::Committed { .. } => {
                 self.put_quorum(out);
             }
@@ -172,6 +172,9 @@ impl Message<'_> {
             Self::Proved(proof) => {
                 out.push(kind::PROVED);
                 put_proofs(proof.as_slice(), out);
+            }
+            Self::Password(password) => {
+                put_prefixed(tagged(out, kind::PASSWORD), password.expose().as_bytes());
             }
             _ => {}
         }
@@ -348,13 +351,10 @@ impl Message<'_> {
             kind::BYE => Message::Bye {
                 reason: take_reason(r)?,
             },
-            kind::CHALLENGE => Message::Challenge(Challenge {
-                format: r.varint32("format")?,
-                nonce: take_fixed(r, "nonce")?,
-                is_required: r.byte("proof required")? != 0,
-            }),
+            kind::CHALLENGE => Message::Challenge(take_challenge(r)?),
             kind::PROOFS => Message::Proofs(take_proofs(r, PROOFS_MAX)?),
             kind::PROVED => Message::Proved(take_proofs(r, 1)?.pop()),
+            kind::PASSWORD => Message::Password(take_password(r)?),
             kind::CONFLICTS => return Ok(Message::Conflicts { packed: r.rest() }),
             kind::FRESHNESS => Message::Freshness(Box::new(Report::decode(r)?)),
             which @ (kind::AUDIT_QUESTION | kind::AUDIT_ANSWER) => return take_audit(which, r),
@@ -487,6 +487,20 @@ fn put_proofs(proofs: &[Proof], out: &mut Vec<u8>) {
     for proof in proofs {
         out.extend_from_slice(proof);
     }
+}
+
+fn take_challenge(r: &mut Reader<'_>) -> Result<Challenge, DecodeError> {
+    Ok(Challenge {
+        format: r.varint32("format")?,
+        nonce: take_fixed(r, "nonce")?,
+        is_required: r.byte("proof required")? != 0,
+    })
+}
+
+fn take_password(r: &mut Reader<'_>) -> Result<Secret, DecodeError> {
+    let text = str::from_utf8(r.prefixed("password")?).ok();
+    text.and_then(Secret::new)
+        .ok_or_else(|| r.error("password"))
 }
 
 fn take_proofs(r: &mut Reader<'_>, count_max: usize) -> Result<Vec<Proof>, DecodeError> {

@@ -63,14 +63,12 @@ pub struct Hello {
     pub host: String,
     /// Its client port.
     pub port: u16,
-    /// Password for [`Version::OLDEST`]; empty in later versions.
-    pub password: Vec<u8>,
     /// Data of each database.
     pub databases: Vec<HelloDatabase>,
 }
 
 impl std::fmt::Debug for Hello {
-    /// Omits the password.
+    /// Omits the tables of origins, which can be long.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Hello")
             .field("kind", &self.kind)

@@ -59,7 +59,7 @@ fn flags_of(hello: &Hello) -> u8 {
     if hello.compares {
         flags |= COMPARES;
     }
-    flags & hello.version.permitted_flags()
+    flags
 }
 
 pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
@@ -82,7 +82,8 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
     out.push(flags_of(hello));
     put_prefixed(out, hello.host.as_bytes());
     put_varint(out, u64::from(hello.port));
-    put_prefixed(out, &hello.password);
+    // The place of a greeting's nonce.
+    put_prefixed(out, &[]);
     put_varint(out, hello.databases.len() as u64);
     for database in &hello.databases {
         put_varint(out, u64::from(database.number.0));
@@ -113,10 +114,9 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
     let epoch = Epoch(r.varint("epoch")?);
     let flags = r.byte("flags")?;
     let version = Version::decode(format, flags);
-    let flags = flags & version.permitted_flags();
     let host = take_host(r)?;
     let port = take_port(r)?;
-    let password = r.prefixed("password")?.to_vec();
+    r.prefixed("nonce")?;
     let mut databases = Vec::new();
     for _ in 0..take_database_count(r)? {
         let (number, origins, vv) = take_held(r)?;
@@ -149,7 +149,6 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
         compares: flags & COMPARES != 0,
         host,
         port,
-        password,
         databases,
     })
 }

@@ -1,13 +1,10 @@
 //! The first frame of the dialling side, which is all that a source reads before authentication.
 //!
-//! Its layout is that of a hello of [`Version::OLDEST`], with another format, and with the nonce in place of the
-//! password. A source of that version can therefore decode and refuse it, and this release can authenticate such a
-//! hello from its first bytes.
+//! Every release reads its format, so two that cannot be linked can say so. It has the layout of a hello.
 
 use super::codec::kind;
 use super::frame::{close_frame, open_frame};
 use super::{FORMAT, MessageError};
-use crate::earlier::Version;
 use crate::proof::Greeting;
 use tandem_merge::Origin;
 use tandem_merge::codec::{Reader, put_prefixed, put_varint};
@@ -15,26 +12,13 @@ use tandem_merge::codec::{Reader, put_prefixed, put_varint};
 /// Largest part of the first frame that is read before the sender is authenticated.
 pub const OPENING_BYTES_MAX: usize = 64 << 10;
 
-/// Beginning of a first frame.
-#[derive(Debug, PartialEq, Eq)]
-pub enum Opening<'a> {
-    /// The sender will prove a secret.
-    Greeting(Greeting),
-    /// A hello of [`Version::OLDEST`].
-    Former {
-        /// The password.
-        password: &'a [u8],
-    },
-}
-
 impl Greeting {
     /// Appends the greeting as one frame.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let at = open_frame(out);
         out.push(kind::HELLO);
         put_varint(out, u64::from(self.format));
-        // Kind, cluster id, its flag, server id, instance id: the oldest release decodes them
-        // all.
+        // Kind, cluster id, its flag, server id, instance id, run.
         out.extend_from_slice(&[1, 0, 0, 0, 0]);
         out.extend_from_slice(&[0; 8]);
         // Origin, epoch, flags, host, port.
@@ -43,11 +27,9 @@ impl Greeting {
         out.push(0);
         close_frame(out, at);
     }
-}
 
-impl<'a> Opening<'a> {
     /// Decodes up to [`OPENING_BYTES_MAX`] bytes of the first frame's type and body.
-    pub fn decode(beginning: &'a [u8]) -> Result<Self, MessageError> {
+    pub fn decode(beginning: &[u8]) -> Result<Self, MessageError> {
         let mut reader = Reader::new(beginning);
         let r = &mut reader;
         let which = r.byte("message type")?;
@@ -68,12 +50,9 @@ impl<'a> Opening<'a> {
         r.byte("by hand")?;
         r.prefixed("host")?;
         r.varint("port")?;
-        let password = r.prefixed("password")?;
-        if format < Version::PROOFS.format() {
-            return Ok(Self::Former { password });
-        }
-        let nonce = password.try_into().map_err(|_| r.error("nonce"))?;
-        Ok(Self::Greeting(Greeting { format, nonce }))
+        // The first format has no nonce, and is refused.
+        let nonce = r.prefixed("nonce")?.try_into().unwrap_or_default();
+        Ok(Self { format, nonce })
     }
 }
 
@@ -85,7 +64,6 @@ pub fn agreed_format(theirs: u32) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::super::frame::FRAME_HEAD;
-    use super::super::{Hello, Message};
     use super::*;
 
     const GREETING: Greeting = Greeting {
@@ -102,14 +80,13 @@ mod tests {
     #[test]
     fn a_greeting_round_trips_and_fails_to_decode_if_truncated() {
         let frame = frame();
-        assert_eq!(Opening::decode(&frame), Ok(Opening::Greeting(GREETING)));
+        assert_eq!(Greeting::decode(&frame), Ok(GREETING));
         for cut in 0..frame.len() - 1 {
-            assert!(Opening::decode(&frame[..cut]).is_err(), "cut at {cut}");
+            assert!(Greeting::decode(&frame[..cut]).is_err(), "cut at {cut}");
         }
     }
 
-    /// The oldest release must be able to decode these bytes, or it could not report the version
-    /// conflict.
+    /// Another release must be able to decode these bytes, or it could not report the version conflict.
     #[test]
     fn the_layout_of_a_greeting_never_changes() {
         let mut golden = vec![1, 3, 1, 0, 0, 0, 0];
@@ -118,27 +95,5 @@ mod tests {
         golden.extend([7; 32]);
         golden.push(0);
         assert_eq!(frame(), golden);
-    }
-
-    #[test]
-    fn a_former_hello_is_authenticated_by_its_beginning() {
-        let hello = Hello {
-            version: Version::OLDEST,
-            password: b"word".to_vec(),
-            ..super::super::tests::hello()
-        };
-        let mut frame = Vec::new();
-        Message::Hello(Box::new(hello)).encode(&mut frame);
-        let body = &frame[FRAME_HEAD..];
-        let at = body
-            .windows(4)
-            .position(|four| four == b"word")
-            .expect("is in it");
-        let password = &b"word"[..];
-        assert_eq!(
-            Opening::decode(&body[..at + 4]),
-            Ok(Opening::Former { password })
-        );
-        assert!(Opening::decode(&body[..at + 3]).is_err());
     }
 }

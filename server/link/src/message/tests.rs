@@ -51,7 +51,6 @@ pub(super) fn hello() -> Hello {
         merges_lost_place: true,
         host: "h".to_owned(),
         port: 6379,
-        password: b"secret".to_vec(),
         databases: vec![
             database(StoredDatabase(0), None),
             database(StoredDatabase(3), Some(FullMode::Overwrite)),
@@ -307,7 +306,7 @@ fn counts_and_indexes_are_checked_against_the_input() {
     let origins = numbers(4, &[0, 1, u64::MAX]);
     let later_origins = numbers(4, &[0, u64::from(u32::MAX), 1, 0, 0]);
     let rows = numbers(7, &[0, u64::MAX]);
-    let proofs = [&[17, 5][..], &[0; 5 * 32]].concat();
+    let proofs = [&[17, 9][..], &[0; 9 * 32]].concat();
     for bytes in [origins, later_origins, rows, proofs] {
         assert!(Message::decode(&bytes).is_err(), "{bytes:?}");
     }
@@ -407,7 +406,6 @@ fn announced(hello: Hello) -> (u8, u8, Version) {
 #[test]
 fn versions_ascend_and_keep_the_bytes_that_releases_read() {
     let versions = [
-        (1, 0b0000_0000, Version::OLDEST),
         (2, 0b0000_0000, Version::PROOFS),
         (2, 0b0000_0100, Version::QUORUM),
         (2, 0b0000_1100, Version::SWAPS),
@@ -416,6 +414,7 @@ fn versions_ascend_and_keep_the_bytes_that_releases_read() {
         (2, 0b1101_1100, Version::AUDITS),
         (3, 0b1101_1100, Version::PACKED_JSON),
         (4, 0b1101_1100, Version::MERGE_STEPS),
+        (5, 0b1101_1100, Version::ENCRYPTION),
     ];
     assert!(versions.is_sorted_by(|one, next| one.2 < next.2));
     for (format, flags, version) in versions {
@@ -428,7 +427,7 @@ fn versions_ascend_and_keep_the_bytes_that_releases_read() {
         };
         assert_eq!(announced(plain), (format, flags, version));
     }
-    assert_eq!(announced(hello()), (4, u8::MAX, Version::CURRENT));
+    assert_eq!(announced(hello()), (5, u8::MAX, Version::CURRENT));
 }
 
 #[test]
@@ -438,18 +437,10 @@ fn a_later_release_is_brought_down_to_the_current_version() {
 }
 
 #[test]
-fn the_oldest_release_gets_no_flag_that_it_would_read_as_by_hand() {
-    for by_hand in [false, true] {
-        let oldest = Hello {
-            version: Version::latest_in(1),
-            by_hand,
-            ..hello()
-        };
-        assert_eq!(announced(oldest), (1, u8::from(by_hand), Version::OLDEST));
-    }
-}
-
-#[test]
-fn a_hello_does_not_show_its_password() {
-    assert!(!format!("{:?}", hello()).contains("secret"));
+fn a_password_round_trips_and_is_never_shown() {
+    let message = Message::Password(Secret::new("hunter2").unwrap());
+    assert!(!format!("{message:?}").contains("hunter2"));
+    let mut frame = Vec::new();
+    message.encode(&mut frame);
+    assert_eq!(Message::decode(payload(&frame)), Ok(message));
 }

@@ -7,8 +7,10 @@ use std::time::Duration;
 use tandem_acl::DEFAULT_USER;
 use tandem_config::LIMITED_USER;
 use tandem_instance::Instance;
+use tandem_proto::command::{CommandId, Named};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Protocol;
+use tandem_replication::Administrator;
 
 pub(crate) const WRONG_PASSWORD: &str =
     "WRONGPASS invalid username-password pair or user is disabled.";
@@ -44,6 +46,21 @@ fn check_password(
         _ => account.user.accepts(password),
     };
     is_valid.then_some(account)
+}
+
+/// Returns the users that may link an instance to another one, and so can reach all data.
+pub(crate) fn administrators(users: &Users) -> Vec<Administrator> {
+    const COMMAND: [&[u8]; 2] = [b"TANDEM", b"PEERS"];
+    let named = Named::of(CommandId::Tandem.spec(), &COMMAND);
+    let in_effect = users.all().into_iter();
+    let in_effect = in_effect.filter_map(|it| users.find(it.name.as_bytes()));
+    let permitted = in_effect.filter(|it| it.user.check(named, &COMMAND).is_ok());
+    let describe = |account: Arc<Account>| Administrator {
+        name: account.name.clone(),
+        hashes: account.user.accepted_hashes().to_vec(),
+        is_implied: account.name == DEFAULT_USER && account.user.is_open(),
+    };
+    permitted.map(describe).collect()
 }
 
 /// Interval at which a command that waits for a change of users is tried again.

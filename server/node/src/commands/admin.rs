@@ -10,7 +10,7 @@ use crate::report::info;
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
 use crate::state::sharing::{Edit, SHARED_SETTINGS};
-use tandem_config::Effect;
+use tandem_config::{DebugAccess, Effect};
 use tandem_instance::base::background::Task;
 use tandem_proto::command::{CommandId, answer_command, write_help};
 use tandem_proto::number::parse_i64;
@@ -62,7 +62,11 @@ pub(super) fn run(
             reply.ok();
         }
         CommandId::Latency => super::latency::run(server, args, reply),
-        CommandId::Debug => return debug(context, step, reply),
+        CommandId::Debug if may_debug(context) => return debug(context, step, reply),
+        CommandId::Debug => reply.error(
+            "ERR DEBUG command not allowed; set `enable-debug-command` to `yes`, or to `local` and connect \
+             from the server's machine, and restart the server",
+        ),
         CommandId::Shutdown => return Ok(shut_down(server, &args[1..], reply)),
         CommandId::Lolwut => lolwut(args, reply),
         _ => reply.error("ERR command is not available here"),
@@ -210,6 +214,14 @@ fn digest(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError>
     }
     reply.simple(&format!("{sum:032x}"));
     Ok(())
+}
+
+fn may_debug(context: &Context<'_>) -> bool {
+    match context.server.instance.config.read().enable_debug_command {
+        DebugAccess::Yes => true,
+        DebugAccess::Local => context.session.peer.ip().to_canonical().is_loopback(),
+        DebugAccess::No => false,
+    }
 }
 
 /// `DEBUG` subcommands that tools and tests of Redis use.

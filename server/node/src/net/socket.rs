@@ -8,6 +8,7 @@ use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_client::anonymous::{self, CONSENT, REQUEST};
 use tandem_instance::base::plaintext::{
     OPENING_BYTES, PlaintextClient, PlaintextClients, is_handshake,
 };
@@ -24,6 +25,8 @@ pub(crate) struct ClientSocket {
     tls: Option<Box<Encrypted>>,
     /// Set if the client has declined TLS.
     counted: Option<PlaintextClient>,
+    /// Number of bytes received so far, while they are all the beginning of a [`REQUEST`].
+    requested: Option<usize>,
 }
 
 /// The TLS settings of a port.
@@ -48,6 +51,7 @@ impl ClientSocket {
             socket,
             tls: offer.map(Encrypted::new).transpose()?.map(Box::new),
             counted: None,
+            requested: Some(0),
         })
     }
 
@@ -80,6 +84,30 @@ impl ClientSocket {
         Ok(Socket::Right(stream.await?.into()))
     }
 
+    /// Reads without TLS. Instances and the operator begin by asking for [encryption](anonymous).
+    fn read_plain(&mut self, space: &mut [u8]) -> io::Result<usize> {
+        while let Some(held) = self.requested {
+            space[..held].copy_from_slice(&REQUEST[..held]);
+            let filled = held + self.socket.read(&mut space[held..])?;
+            if filled == held || !REQUEST.starts_with(&space[..filled]) {
+                self.requested = None;
+                return Ok(filled);
+            }
+            self.requested = Some(filled);
+            if filled == REQUEST.len() {
+                // These are the first bytes that the socket sends, so it has room for them.
+                self.socket.write_all(CONSENT)?;
+                let offer = TlsOffer {
+                    config: anonymous::server_config(),
+                    plaintext: None,
+                };
+                let tls = self.tls.insert(Box::new(Encrypted::new(offer)?));
+                return tls.on(&mut self.socket).read(space);
+            }
+        }
+        self.socket.read(space)
+    }
+
     /// Closes the TLS session, if the socket can send the message at once.
     pub(crate) fn end(&mut self) {
         if let Some(tls) = &mut self.tls
@@ -94,7 +122,7 @@ impl ClientSocket {
 impl Read for ClientSocket {
     fn read(&mut self, space: &mut [u8]) -> io::Result<usize> {
         let Some(tls) = &mut self.tls else {
-            return self.socket.read(space);
+            return self.read_plain(space);
         };
         if let Some(clients) = &tls.offer.plaintext {
             let mut opening = [0; OPENING_BYTES];
@@ -103,7 +131,7 @@ impl Read for ClientSocket {
                 // The health check of a load balancer sends nothing.
                 self.counted = (count > 0).then(|| clients.enter());
                 self.tls = None;
-                return self.socket.read(space);
+                return self.read_plain(space);
             }
             tls.offer.plaintext = None;
         }

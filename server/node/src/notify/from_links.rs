@@ -2,6 +2,7 @@
 
 use super::frontend::Frontend;
 use super::unblock::serve_ready;
+use crate::auth::login::administrators;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use tandem_instance::Instance;
 use tandem_instance::base::publication::Topic;
 use tandem_link::PreviousKinds;
 use tandem_proto::StoredDatabase;
-use tandem_replication::ClientState;
+use tandem_replication::{Administrator, ClientState};
 use tandem_store::{Database, StoreError};
 
 impl ClientState for Frontend {
@@ -19,6 +20,10 @@ impl ClientState for Frontend {
 
     fn needs_login(&self) -> bool {
         !self.users.default_account().user.is_open()
+    }
+
+    fn administrators(&self) -> Vec<Administrator> {
+        administrators(&self.users)
     }
 
     fn note_failed_login(&self, from: SocketAddr) -> Duration {

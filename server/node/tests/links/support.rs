@@ -24,7 +24,7 @@ use tandem_store::hold::HoldPoint;
 use tandem_store::tree::Engine;
 use tandem_store::{Database, Lsn, Options, Store};
 use tempfile::TempDir;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Timeout for every wait.
@@ -136,6 +136,7 @@ impl Node {
         })
         .await;
         let frontend = Arc::<Frontend>::default();
+        frontend.users.configure(&instance.config.read().clone());
         let links = Links::start(
             Arc::clone(&instance),
             Arc::<Frontend>::clone(&frontend),
@@ -434,7 +435,7 @@ pub(crate) async fn converged(number: u32, nodes: &[&Node]) {
 }
 
 /// Type and body of the next frame.
-pub(crate) async fn read_message(socket: &mut TcpStream) -> Vec<u8> {
+pub(crate) async fn read_message(socket: &mut (impl AsyncRead + Unpin)) -> Vec<u8> {
     let mut head = [0; FRAME_HEAD];
     socket.read_exact(&mut head).await.expect("a head");
     let mut body = vec![0; frame_length(head, FRAME_BYTES_MAX).expect("a length")];
@@ -443,10 +444,11 @@ pub(crate) async fn read_message(socket: &mut TcpStream) -> Vec<u8> {
 }
 
 /// Sends one message.
-pub(crate) async fn send(socket: &mut TcpStream, message: &Message<'_>) {
+pub(crate) async fn send(socket: &mut (impl AsyncWrite + Unpin), message: &Message<'_>) {
     let mut bytes = Vec::new();
     message.encode(&mut bytes);
     socket.write_all(&bytes).await.expect("sends");
+    socket.flush().await.expect("sends");
 }
 
 /// Accepts any peer, as a source without a secret does.

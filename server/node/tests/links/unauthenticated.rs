@@ -2,23 +2,25 @@
 
 use crate::support::{Node, Setup, converged, let_in, listen, read_message, send, until};
 use std::net::Ipv4Addr;
-use tandem_config::{Config, LINK_PORT_OFFSET, Secret};
+use std::time::Duration;
+use tandem_client::anonymous;
+use tandem_config::{Config, LINK_PORT_OFFSET, Secret, password_hash};
 use tandem_instance::identity::StoredRole;
+use tandem_instance::socket::{self, Socket};
 use tandem_link::message::{FORMAT, WelcomeDatabase};
-use tandem_link::proof::Greeting;
+use tandem_link::proof::{Greeting, Side, Transcript};
 use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, Version, Welcome};
 use tandem_merge::{Kind, Origin, OriginIndex, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Refused;
 use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_store::{SYSTEM, StoreError};
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// A hello of the former release, which carries its password.
-pub(crate) fn hello(password: &str) -> Hello {
+pub(crate) fn hello() -> Hello {
     Hello {
-        version: Version::OLDEST,
+        version: Version::MERGE_STEPS,
         kind: LinkKind::Replica,
         cluster_id: "f".repeat(40),
         cluster_agreed: false,
@@ -31,7 +33,6 @@ pub(crate) fn hello(password: &str) -> Hello {
         merges_lost_place: false,
         host: String::new(),
         port: 1,
-        password: password.into(),
         databases: Vec::new(),
         compares: false,
     }
@@ -42,7 +43,51 @@ pub(crate) async fn dial(node: &Node) -> TcpStream {
     TcpStream::connect(address).await.expect("connects")
 }
 
-pub(crate) async fn refusal(socket: &mut TcpStream) -> Refusal {
+/// Sends a greeting, and returns it with the challenge.
+async fn greet(socket: &mut TcpStream, format: u32) -> Transcript {
+    let nonce = [0; 32];
+    let greeting = Greeting { format, nonce };
+    let mut bytes = Vec::new();
+    greeting.encode(&mut bytes);
+    socket.write_all(&bytes).await.expect("sends");
+    let Ok(Message::Challenge(challenge)) = Message::decode(&read_message(socket).await) else {
+        panic!("no challenge");
+    };
+    Transcript {
+        greeting,
+        challenge,
+        binding: None,
+    }
+}
+
+/// Proves a secret in a version without encryption, and returns the connection before the answer.
+async fn prove_in_clear(node: &Node, version: Version, secret: &str) -> TcpStream {
+    let mut socket = dial(node).await;
+    let said = greet(&mut socket, version.format()).await;
+    let proof = said.prove(Side::Receiver, secret.as_bytes());
+    send(&mut socket, &Message::Proofs(vec![proof])).await;
+    socket
+}
+
+/// Like [`prove_in_clear`], with encryption.
+async fn prove(node: &Node, secret: &str) -> Socket {
+    let mut socket = dial(node).await;
+    let mut said = greet(&mut socket, FORMAT).await;
+    let socket = socket::encrypt_dialled(Socket::Left(socket)).await;
+    let mut socket = socket.expect("is encrypted");
+    said.binding = socket::binding(&socket).expect("has a session");
+    let proof = said.prove(Side::Receiver, secret.as_bytes());
+    send(&mut socket, &Message::Proofs(vec![proof])).await;
+    socket
+}
+
+async fn expect_proof(socket: &mut (impl AsyncRead + Unpin)) {
+    let answer = read_message(socket).await;
+    let answer = Message::decode(&answer);
+    assert!(matches!(answer, Ok(Message::Proved(Some(_)))), "{answer:?}");
+}
+
+pub(crate) async fn refusal(socket: &mut (impl AsyncRead + Unpin)) -> Refusal {
     match Message::decode(&read_message(socket).await).expect("a message") {
         Message::Refuse(refusal) => refusal,
         other => panic!("not refused: {other:?}"),
@@ -70,7 +115,7 @@ async fn an_oversized_hello_is_refused_by_its_header() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), with_password).await;
     let mut frame = Vec::new();
-    let mut long = hello("wrong");
+    let mut long = hello();
     long.databases = vec![HelloDatabase {
         number: StoredDatabase(0),
         origins: Origins::default(),
@@ -78,11 +123,19 @@ async fn an_oversized_hello_is_refused_by_its_header() {
         requested_resync: None,
     }];
     Message::Hello(Box::new(long)).encode(&mut frame);
-    // The frame announces 15 MB, but only the first 64 KiB are sent.
+    // The frame announces 15 MB, which are never sent.
     frame[..4].copy_from_slice(&15_000_000_u32.to_le_bytes());
-    frame.resize((64 << 10) + 8, 0);
     let mut socket = dial(&node).await;
     socket.write_all(&frame).await.expect("sends");
+    let ended = tokio::time::timeout(Duration::from_secs(4), socket.read(&mut [0])).await;
+    assert!(matches!(ended, Ok(Ok(0) | Err(_))), "{ended:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_wrong_proof_counts_as_a_failed_login() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = node(directory.path(), with_password).await;
+    let mut socket = prove(&node, "wrong").await;
     assert_eq!(refusal(&mut socket).await.code, RefuseCode::Auth);
     assert!(node.frontend.failures.count() > 0);
 }
@@ -105,13 +158,15 @@ async fn a_hello_with_the_secret_may_list_all_databases_with_many_origins() {
         vv: VersionVector::new(),
         requested_resync: None,
     };
-    let mut long = hello("right");
+    let mut long = hello();
     long.databases = (0..=SYSTEM.0).map(StoredDatabase).map(database).collect();
     let mut frame = Vec::new();
     Message::Hello(Box::new(long)).encode(&mut frame);
     assert!(frame.len() > 16 << 20);
-    let mut socket = dial(&node).await;
+    let mut socket = prove(&node, "right").await;
+    expect_proof(&mut socket).await;
     socket.write_all(&frame).await.expect("sends");
+    socket.flush().await.expect("sends");
     let answer = read_message(&mut socket).await;
     let answer = Message::decode(&answer);
     assert!(matches!(answer, Ok(Message::Welcome(_))), "{answer:?}");
@@ -159,59 +214,69 @@ async fn a_link_secret_replaces_the_password_and_both_sides_prove_it() {
 
 /// During a rolling upgrade, the previous release dials this one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_hello_of_the_former_release_is_answered() {
+async fn the_previous_release_is_linked_without_encryption() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), with_password).await;
-    let mut socket = dial(&node).await;
-    send(&mut socket, &Message::Hello(Box::new(hello("right")))).await;
+    let mut socket = prove_in_clear(&node, Version::MERGE_STEPS, "right").await;
+    expect_proof(&mut socket).await;
+    send(&mut socket, &Message::Hello(Box::new(hello()))).await;
     let answer = read_message(&mut socket).await;
     assert!(matches!(Message::decode(&answer), Ok(Message::Welcome(_))));
 }
 
-/// This release also dials the previous one, which rejects the greeting and closes the connection.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_former_release_gets_the_password_only_if_allowed_and_never_a_link_secret() {
+async fn a_source_that_refuses_the_greeting_never_gets_the_password() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), with_password).await;
     let (listener, target) = listen().await;
     node.links.follow(Epoch(1), target).expect("follows");
-    let refuse_greeting = async || {
+    for _ in 0..2 {
         let (mut socket, _) = listener.accept().await.expect("is dialled");
-        read_message(&mut socket).await;
-        let text = "link protocol 2 is not spoken here, 1 is";
-        send(
-            &mut socket,
-            &Message::Refuse(Refusal::new(RefuseCode::Format, text)),
-        )
-        .await;
-    };
-    refuse_greeting().await;
-    until("the password is not given away", || {
-        node.link().reason.contains("`link-allow-cleartext yes`")
-    })
-    .await;
-    node.instance.config.write().link_allow_cleartext = true;
-    // The next attempt may have read the settings before this change.
-    let mut socket;
-    let hello = loop {
-        (socket, _) = listener.accept().await.expect("is dialled again");
-        if let Ok(Message::Hello(hello)) = Message::decode(&read_message(&mut socket).await) {
-            break hello;
-        }
+        let first = read_message(&mut socket).await;
+        assert!(!first.windows(5).any(|it| it == b"right"));
         let refusal = Refusal::new(RefuseCode::Format, "link protocol 1 only");
         send(&mut socket, &Message::Refuse(refusal)).await;
-    };
-    assert_eq!(
-        (hello.version, &hello.password[..]),
-        (Version::OLDEST, &b"right"[..])
-    );
-    node.instance.config.write().link_secret = Secret::new("of the links");
-    drop(socket);
-    refuse_greeting().await;
-    until("the secret is not given away", || {
-        node.link().reason.contains("does not know `link-secret`")
-    })
-    .await;
+    }
+    node.wait_for_reason(Refused, "link protocol 1 only").await;
+}
+
+/// A party between two instances could otherwise pass their proofs on, and read everything after them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_proof_is_invalid_in_another_session() {
+    let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
+    let source = node(dirs[0].path(), with_link_secret).await;
+    let receiver = node(dirs[1].path(), with_link_secret).await;
+    let (listener, target) = listen().await;
+    receiver.links.follow(Epoch(1), target).expect("follows");
+    let (mut near, _) = listener.accept().await.expect("is dialled");
+    let mut far = dial(&source).await;
+    let mut bytes = Vec::new();
+    let greeting = Greeting::decode(&read_message(&mut near).await);
+    greeting.expect("a greeting").encode(&mut bytes);
+    far.write_all(&bytes).await.expect("sends");
+    let challenge = read_message(&mut far).await;
+    send(&mut near, &Message::decode(&challenge).expect("a message")).await;
+    let mut near = anonymous::accept(near).await.expect("is encrypted");
+    let mut far = anonymous::connect(far).await.expect("is encrypted");
+    let proofs = read_message(&mut near).await;
+    send(&mut far, &Message::decode(&proofs).expect("a message")).await;
+    assert_eq!(refusal(&mut far).await.code, RefuseCode::Auth);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn the_hash_of_a_password_does_not_replace_it() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = node(directory.path(), |_| {}).await;
+    let config = Config::load(&["--user", "default", "on", ">right", "+@all"].map(String::from));
+    node.frontend.users.configure(&config.expect("is valid"));
+    let hash = password_hash(b"right");
+    let mut socket = prove_in_clear(&node, Version::MERGE_STEPS, &hash).await;
+    assert_eq!(refusal(&mut socket).await.code, RefuseCode::Auth);
+    let mut socket = prove(&node, &hash).await;
+    expect_proof(&mut socket).await;
+    let guess = Secret::new(&hash).expect("is not empty");
+    send(&mut socket, &Message::Password(guess)).await;
+    assert_eq!(refusal(&mut socket).await.code, RefuseCode::Auth);
 }
 
 /// An unauthenticated source cannot stop a master by claiming that a clone has written under its origin.
@@ -261,20 +326,9 @@ async fn a_clone_is_believed_only_from_a_side_that_proved_the_secret() {
 async fn a_proof_cannot_be_replayed() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), with_link_secret).await;
-    let greeting = Greeting {
-        format: FORMAT,
-        nonce: [0; 32],
-    };
     let mut nonces = Vec::new();
     for _ in 0..2 {
-        let mut socket = dial(&node).await;
-        let mut bytes = Vec::new();
-        greeting.encode(&mut bytes);
-        socket.write_all(&bytes).await.expect("sends");
-        let answer = read_message(&mut socket).await;
-        let Ok(Message::Challenge(challenge)) = Message::decode(&answer) else {
-            panic!("no challenge");
-        };
+        let challenge = greet(&mut dial(&node).await, FORMAT).await.challenge;
         assert!(challenge.is_required);
         nonces.push(challenge.nonce);
     }
@@ -291,20 +345,27 @@ async fn the_former_release_and_documents_exclude_each_other() {
         let (_, effects) = locked.draft(|draft| draft.put(b"k", Kind::Json, b"", b"\x001"))?;
         locked.commit(&effects)
     };
-    let mut socket = dial(&node).await;
-    send(&mut socket, &Message::Hello(Box::new(hello("right")))).await;
+    let mut socket = link_without_documents(&node).await;
     read_message(&mut socket).await;
     assert!(matches!(create(), Err(StoreError::EarlierReceiver)));
     drop(socket);
     until("the receiver has left", || create().is_ok()).await;
     // The log still has the document.
     node.delete(0, "k");
-    let mut socket = dial(&node).await;
-    send(&mut socket, &Message::Hello(Box::new(hello("right")))).await;
+    let mut socket = link_without_documents(&node).await;
     assert!(
         refusal(&mut socket)
             .await
             .reason
             .contains("JSON or Bloom filters")
     );
+}
+
+async fn link_without_documents(node: &Node) -> TcpStream {
+    let version = Version::SWAPS;
+    let mut socket = prove_in_clear(node, version, "right").await;
+    expect_proof(&mut socket).await;
+    let hello = Hello { version, ..hello() };
+    send(&mut socket, &Message::Hello(Box::new(hello))).await;
+    socket
 }

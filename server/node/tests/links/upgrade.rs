@@ -38,10 +38,7 @@ async fn link_earlier(node: &Node) -> TcpStream {
     read_message(&mut socket).await;
     send(&mut socket, &Message::Proofs(Vec::new())).await;
     read_message(&mut socket).await;
-    let hello = Hello {
-        version,
-        ..hello("")
-    };
+    let hello = Hello { version, ..hello() };
     send(&mut socket, &Message::Hello(Box::new(hello))).await;
     socket
 }

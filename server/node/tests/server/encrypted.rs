@@ -331,7 +331,7 @@ fn a_hub_relays_while_the_link_secret_and_the_certificates_change() {
 }
 
 /// Forwards connections, and records their traffic.
-fn listen_in(from: u16, to: u16) -> (Proxy, Arc<Mutex<Vec<u8>>>) {
+pub(crate) fn listen_in(from: u16, to: u16) -> (Proxy, Arc<Mutex<Vec<u8>>>) {
     let passed = Arc::new(Mutex::new(Vec::new()));
     let kept = Arc::clone(&passed);
     let proxy = Proxy::between(from, to).expect("listens");

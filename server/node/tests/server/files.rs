@@ -305,8 +305,6 @@ fn the_default_user_never_leaves_the_server_open_by_mistake() {
     assert!(open.users.is_empty() && open.requirepass.is_some());
     assert!(refusal("user default\u{a0}off\n").contains("a name without blanks"));
     assert!(refusal("user default off\nrequirepass x\n").contains("remove this line"));
-    let exposed = "bind *\nprotected-mode no\nuser default off\n";
-    assert!(refusal(exposed).contains("set `link-secret`"));
 }
 
 #[test]

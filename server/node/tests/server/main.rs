@@ -34,6 +34,7 @@ mod keyspace_events;
 mod large;
 mod lent_links;
 mod limits;
+mod link_access;
 mod logins;
 mod lost;
 mod measuring;

@@ -260,11 +260,16 @@ impl Site {
 
     /// Asks another instance for its status through the table of peers.
     pub(crate) fn ask_peer(&self, other: &Self, port: Port) -> Option<InstanceStatus> {
+        self.ask_at(other.port, port)
+    }
+
+    /// Like [`Self::ask_peer`], for the instance that has this client port.
+    pub(crate) fn ask_at(&self, client_port: u16, port: Port) -> Option<InstanceStatus> {
         let server = self.running.as_ref().expect("it runs").server();
         let peers = server.links().expect("it has started").peers();
         let address = tandem_proto::Address {
             host: "127.0.0.1".to_owned(),
-            port: other.port,
+            port: client_port,
         };
         let (sender, answer) = std::sync::mpsc::channel();
         server.spawn(async move { drop(sender.send(peers.ask(&address, port, TIMEOUT).await)) });

@@ -14,6 +14,8 @@ pub enum Wording {
     UnknownSubcommand,
     /// The server has the command, but with another number of arguments.
     WrongArity,
+    /// The server has no room for another client.
+    TooManyClients,
     /// The partition is at another shard.
     NotServed,
     /// The command has had no effect, and the server asks for another attempt.
@@ -34,6 +36,7 @@ impl Wording {
             Code::Err if text.starts_with("unknown command") => Some(Self::UnknownCommand),
             Code::Err if text.starts_with("unknown") => Some(Self::UnknownSubcommand),
             Code::Err if text.starts_with("wrong number of arguments") => Some(Self::WrongArity),
+            Code::Err if text.starts_with("max number of clients") => Some(Self::TooManyClients),
             Code::Err if text.starts_with(NOT_SERVED) => Some(Self::NotServed),
             _ => Self::of_remedy(text),
         }

@@ -47,7 +47,6 @@ pub(crate) fn hello(
         compares: has_objects_to_compare(&shared.instance.store, only),
         host: settings.announce_host.clone(),
         port: settings.announce_port,
-        password: earlier::links::cleartext_password(&settings.secrets, version),
         databases,
     }
 }

@@ -15,7 +15,6 @@ use tandem_instance::Instance;
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::identity::Target;
 use tandem_instance::socket::{self, Socket};
-use tandem_link::Version;
 use tandem_link::message::{CALL_BYTES_MAX, Call};
 use tandem_link::neighbours::Card;
 use tokio::sync::oneshot;
@@ -65,10 +64,7 @@ pub(crate) async fn send_over(
         return Ok(Some(reply));
     }
     // Only a new connection shows whether the process has ended.
-    let Spare { mut socket, source } = Box::pin(open(shared, target)).await?;
-    if source.version < Version::PROOFS {
-        return Ok(None);
-    }
+    let mut socket = Box::pin(open(shared, target)).await?.socket;
     match exchange(shared, &mut socket, call).await {
         Ok(reply) => {
             *kept = Some(socket);
@@ -135,10 +131,10 @@ async fn connect(
     let port = target.port.checked_add(LINK_PORT_OFFSET);
     let port =
         port.ok_or_else(|| WireError::from(io::Error::other("there is no such link port")))?;
-    let is_encrypted = instance.config.read().tls_replication;
+    let is_encrypted = instance.config.read().links_use_certificates();
     let dialled = socket::dial(instance, &target.host, port, is_encrypted).await;
-    let mut socket = Box::new(dialled.map_err(WireError::from)?);
-    let source = introduce(settings, &mut socket).await?;
+    let (socket, source) = introduce(settings, dialled.map_err(WireError::from)?).await?;
+    let socket = Box::new(socket);
     Ok(Spare { socket, source })
 }
 

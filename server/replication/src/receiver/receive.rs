@@ -38,7 +38,7 @@ use tandem_link::handshake::check_welcome;
 use tandem_link::message::FRAME_BYTES_MAX;
 use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
 use tandem_link::source::check_not_cloned;
-use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Verdict, Version};
+use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Verdict};
 use tandem_merge::history::Refused;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::{Crew, StoreError};
@@ -158,10 +158,7 @@ async fn session(
 ) -> Result<(), Failure> {
     let settings = shared.settings_for(&upstream.wanted.target);
     let (mut socket, source) = open(shared, &settings, &upstream.wanted.target).await?;
-    if source.version < Version::PROOFS {
-        // The source has refused the greeting and closed the connection.
-        socket = connect(shared, &upstream.wanted.target).await?;
-    } else if shared.seeks_neighbours() && !upstream.is_newly_requested() {
+    if shared.seeks_neighbours() && !upstream.is_newly_requested() {
         within(CONNECT_TIMEOUT, Box::pin(check_source(shared, upstream))).await??;
     }
     contact.is_trusted = source.is_trusted;
@@ -203,9 +200,8 @@ async fn open(
     target: &Target,
 ) -> Result<(Socket, SourceInfo), Failure> {
     let dial = async {
-        let mut socket = connect(shared, target).await?;
-        let source = introduce(settings, &mut socket).await?;
-        Ok((socket, source))
+        let socket = connect(shared, target).await?;
+        Ok(introduce(settings, socket).await?)
     };
     tokio::select! {
         biased;
@@ -402,7 +398,7 @@ pub(crate) async fn connect(shared: &Shared, target: &Target) -> Result<Socket, 
     };
     let port = u16::try_from(port).map_err(|_| failed("there is no such port".into(), false))?;
     let instance = &shared.instance;
-    let is_encrypted = instance.config.read().tls_replication;
+    let is_encrypted = instance.config.read().links_use_certificates();
     let connecting = socket::dial(instance, &target.host, port, is_encrypted);
     let Ok(connected) = timeout(CONNECT_TIMEOUT, connecting).await else {
         let reason = format!("no answer for {} ms", CONNECT_TIMEOUT.as_millis());

@@ -4,7 +4,7 @@ use super::error::SendError;
 use super::sender::Sender;
 use crate::exchanges::audit;
 use crate::exchanges::overruled;
-use crate::handshake::authenticate::{HandshakeError, Purpose, accept_hello};
+use crate::handshake::admission::{self, Admitted, Purpose};
 use crate::handshake::copies;
 use crate::handshake::messages::{local, remember_as_source, welcome};
 use crate::handshake::rivals;
@@ -86,7 +86,7 @@ async fn serve(
 ) -> Result<(), WireError> {
     shared.check_not_cut()?;
     let settings = shared.settings();
-    let is_encrypted = shared.instance.config.read().tls_replication;
+    let is_encrypted = shared.instance.config.read().links_use_certificates();
     let begun = permit.hold(timeout(
         TLS_TIMEOUT,
         socket::accept(&shared.instance, socket, is_encrypted),
@@ -94,31 +94,66 @@ async fn serve(
     let Some(begun) = begun.await else {
         return Ok(());
     };
-    let mut socket = begun.map_err(|_| WireError::Silent(TLS_TIMEOUT))??;
-    let met = match accept_hello(shared, &settings, &mut socket, address, &mut permit).await {
-        Err(HandshakeError::Wire(error)) => return Err(error),
-        Err(HandshakeError::Refused(refusal)) => Err(refusal),
-        Ok(Purpose::Repair(request)) => return repair::serve(shared, &request, &mut socket).await,
-        Ok(Purpose::Calls(first)) => {
-            drop(permit);
-            return Box::pin(call_transport::serve(shared, first, &mut socket, address)).await;
-        }
-        Ok(Purpose::Link(hello)) => {
-            let checked = copies::check_voter(shared, &hello.instance_id, hello.run).await;
-            let decide = |()| tokio::task::block_in_place(|| answer(shared, &settings, &hello));
-            checked.and_then(decide).map(|answer| (*hello, answer))
+    let socket = begun.map_err(|_| WireError::Silent(TLS_TIMEOUT))??;
+    let (mut socket, admitted) =
+        admission::accept(shared, &settings, socket, address, &mut permit).await?;
+    let Admitted { purpose, user } = match admitted {
+        Ok(admitted) => admitted,
+        Err(refusal) => return refuse(shared, &mut socket, address, refusal).await,
+    };
+    let serving = async {
+        match purpose {
+            Purpose::Repair(request) => repair::serve(shared, &request, &mut socket).await,
+            Purpose::Calls(first) => {
+                drop(permit);
+                Box::pin(call_transport::serve(shared, first, &mut socket, address)).await
+            }
+            Purpose::Link(hello) => {
+                Box::pin(serve_link(
+                    shared,
+                    &settings,
+                    (socket, address),
+                    *hello,
+                    permit,
+                ))
+                .await
+            }
         }
     };
-    let (hello, answer) = match met {
-        Ok(met) => met,
-        Err(refusal) => {
-            if let Some(omitted) = shared.refusals.admit() {
-                let reason = refusal.reason.as_str();
-                tracing::info!(%address, reason, omitted, "receiver refused");
-            }
-            return write_message(&mut socket, &Message::Refuse(refusal), LAST_MESSAGE_TIMEOUT)
-                .await;
+    tokio::select! {
+        served = serving => served,
+        () = admission::until_revoked(shared, user) => {
+            tracing::info!(%address, "link closed, because its user has lost access");
+            Ok(())
         }
+    }
+}
+
+async fn refuse(
+    shared: &Shared,
+    socket: &mut Socket,
+    address: SocketAddr,
+    refusal: Refusal,
+) -> Result<(), WireError> {
+    if let Some(omitted) = shared.refusals.admit() {
+        let reason = refusal.reason.as_str();
+        tracing::info!(%address, reason, omitted, "receiver refused");
+    }
+    write_message(socket, &Message::Refuse(refusal), LAST_MESSAGE_TIMEOUT).await
+}
+
+async fn serve_link(
+    shared: &Arc<Shared>,
+    settings: &Settings,
+    (mut socket, address): (Socket, SocketAddr),
+    hello: Hello,
+    permit: Permit,
+) -> Result<(), WireError> {
+    let checked = copies::check_voter(shared, &hello.instance_id, hello.run).await;
+    let decide = |()| tokio::task::block_in_place(|| answer(shared, settings, &hello));
+    let answer = match checked.and_then(decide) {
+        Ok(answer) => answer,
+        Err(refusal) => return refuse(shared, &mut socket, address, refusal).await,
     };
     drop(permit);
     let host = if hello.host.is_empty() {
@@ -136,7 +171,7 @@ async fn serve(
     fetch_if_ahead(shared, &hello, &answer.welcome, &host);
     let message = Message::Welcome(Box::new(answer.welcome.clone()));
     write_message(&mut socket, &message, settings.timeout).await?;
-    serve_connection(shared, &settings, socket, &Arc::new(hello), &answer, host).await
+    serve_connection(shared, settings, socket, &Arc::new(hello), &answer, host).await
 }
 
 /// Answer to a receiver. `cluster_id` is the data set that this instance belongs to; the welcome of a handover may name

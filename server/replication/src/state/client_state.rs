@@ -9,6 +9,16 @@ use tandem_link::PreviousKinds;
 use tandem_proto::StoredDatabase;
 use tandem_store::{Database, StoreError};
 
+/// A user with full access, whose password also admits a link.
+#[derive(Debug)]
+pub struct Administrator {
+    pub name: String,
+    /// The hashes of its passwords; none if it cannot log in with one.
+    pub hashes: Vec<String>,
+    /// Whether every connection has this user without a login.
+    pub is_implied: bool,
+}
+
 /// The state of clients that a link affects. A received record can change a user, publish an event or unblock a client.
 pub trait ClientState: Send + Sync {
     /// Applies the users in the system database.
@@ -16,6 +26,9 @@ pub trait ClientState: Send + Sync {
 
     /// Whether a client has to log in.
     fn needs_login(&self) -> bool;
+
+    /// Returns the users that may manage replication.
+    fn administrators(&self) -> Vec<Administrator>;
 
     /// Counts a failed login on the link port. Returns the time by which to delay the refusal.
     fn note_failed_login(&self, from: SocketAddr) -> Duration;

@@ -105,7 +105,6 @@ pub struct Settings {
     pub(crate) announce_host: String,
     pub(crate) announce_port: u16,
     pub(crate) secrets: LinkSecrets,
-    pub(crate) allows_cleartext: bool,
     pub(crate) timeout: Duration,
     pub(crate) source: SourceSettings,
     /// Time for which a source that has caught up collects records before it sends again.
@@ -180,7 +179,6 @@ impl Shared {
             announce_host: config.replica_announce_ip.clone().unwrap_or_default(),
             announce_port: config.replica_announce_port.unwrap_or(config.client_port()),
             secrets: config.link_secrets(),
-            allows_cleartext: config.link_allow_cleartext,
             timeout: config.repl_timeout.max(Duration::from_millis(500)),
             source: SourceSettings {
                 window_bytes: config.sync_window(),

@@ -1,6 +1,6 @@
 //! Connections to other instances that are authenticated, and not yet used for a link or for calls.
 //!
-//! Opening one takes three round trips, and TLS adds one. An election needs several, so voters open them at its first
+//! Opening one takes three round trips, and encryption adds one. An election needs several, so voters open them at its first
 //! sign. A call that times out leaves the one that it has begun to open for the next.
 
 use std::collections::BTreeMap;

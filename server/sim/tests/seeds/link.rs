@@ -171,7 +171,6 @@ impl Link {
             merges_lost_place: kind == LinkKind::Peer && merges,
             host: address(receiver).host,
             port: address(receiver).port,
-            password: Vec::new(),
             databases: held_databases(running.store, kind, requested),
             compares: version == Version::CURRENT && has_objects_to_compare(running.store, None),
         };

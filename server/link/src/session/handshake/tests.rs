@@ -19,7 +19,6 @@ fn hello(kind: LinkKind) -> Hello {
         merges_lost_place: false,
         host: String::new(),
         port: 7002,
-        password: Vec::new(),
         databases: Vec::new(),
         compares: false,
     }
@@ -55,10 +54,10 @@ fn this_and_the_former_release_are_understood_and_no_other() {
         version: Version::latest_in(format),
         ..hello(LinkKind::Peer)
     };
-    for spoken in [Version::OLDEST.format(), FORMAT] {
+    for spoken in [Version::PROOFS.format(), FORMAT] {
         assert_eq!(code(&with(spoken), &local()), None, "{spoken}");
     }
-    for other in [0, FORMAT + 1] {
+    for other in [1, FORMAT + 1] {
         assert_eq!(code(&with(other), &local()), Some(RefuseCode::Format));
     }
 }

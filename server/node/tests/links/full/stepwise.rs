@@ -95,7 +95,7 @@ impl Pair {
             version: Version::CURRENT,
             compares: true,
             databases,
-            ..crate::unauthenticated::hello("")
+            ..crate::unauthenticated::hello()
         });
         let welcome = Welcome {
             cluster_id: hello.cluster_id.clone(),
