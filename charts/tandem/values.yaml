@@ -84,7 +84,7 @@ podDisruptionBudget:
 
 networkPolicy:
   enabled: true
-  # NetworkPolicy peers that can reach port 8080 (metrics and probes). If empty, everyone can.
+  # NetworkPolicy peers that can reach port 8080 (metrics). If empty, the policies of the namespace decide.
   metricsFrom: []
   # NetworkPolicy peers and ports of the API server. If `to` is empty, any address on these ports.
   apiServer:

@@ -28,22 +28,23 @@
 {{- end -}}
 {{- end -}}
 
-{{- /* Labels of the chart's objects. Of all pods, only that of the test has them. */ -}}
+{{- /* Labels of the chart's objects. */ -}}
 {{- define "tandem-database.selector" -}}
 app.kubernetes.io/name: tandem-database
 app.kubernetes.io/instance: {{ quote .Release.Name }}
 {{- end -}}
 
-{{- /* Namespace, labels and annotations of an object. Takes the root, and the annotations of this object alone. */ -}}
+{{- /* Namespace, labels and annotations of an object. Takes the root, the annotations of this object alone, and optionally its labels. */ -}}
 {{- define "tandem-database.metadata" -}}
 {{- $root := first . -}}
 {{- $common := (include "tandem-database.instances" $root | fromJson).commonMetadata -}}
 {{- $labels := include "tandem-database.selector" $root | fromYaml -}}
+{{- if eq (len .) 3 }}{{ $labels = merge $labels (last .) }}{{ end -}}
 {{- $_ := set $labels "app.kubernetes.io/managed-by" $root.Release.Service -}}
 namespace: {{ quote $root.Release.Namespace }}
 labels:
   {{- merge $labels (($common).labels | default dict) | toYaml | nindent 2 }}
-{{- with merge (last .) (($common).annotations | default dict) }}
+{{- with merge (index . 1) (($common).annotations | default dict) }}
 annotations:
   {{- toYaml . | nindent 2 }}
 {{- end -}}

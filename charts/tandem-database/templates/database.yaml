@@ -21,12 +21,6 @@
   {{- $_ := set $spec "auth" (set $auth "secretName" (printf "%s-password" $name)) }}
 {{- end }}
 
-{{- /* A list of clients, even an empty one, would lock out the test. */}}
-{{- if kindIs "slice" ($spec.networkPolicy).clients }}
-  {{- $test := dict "podSelector" (dict "matchLabels" (include "tandem-database.selector" . | fromYaml)) }}
-  {{- $_ := set $spec.networkPolicy "clients" (append $spec.networkPolicy.clients $test) }}
-{{- end }}
-
 {{- if eq .Values.kind "ShardedCluster" }}
   {{- $cluster := toJson .Values.spec | fromJson }}
   {{- $template := set ($cluster.template | default dict) (include "tandem-database.shardKind" .) $spec }}

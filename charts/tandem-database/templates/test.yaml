@@ -6,7 +6,7 @@ apiVersion: v1
 kind: Pod
 metadata:
   name: {{ $name }}-test
-  {{- include "tandem-database.metadata" (list . (dict "helm.sh/hook" "test")) | nindent 2 }}
+  {{- include "tandem-database.metadata" (list . (dict "helm.sh/hook" "test") (dict "tandem.dev/client-of" $name)) | nindent 2 }}
 spec:
   restartPolicy: Never
   automountServiceAccountToken: false

@@ -9,15 +9,15 @@ spec:
   podSelector:
     matchLabels:
       {{- include "tandem.selector" . | nindent 6 }}
-  policyTypes: [Ingress, Egress]
+  {{- /* Ingress rules would either close an open namespace to Prometheus, or open a closed one. */}}
+  policyTypes: [{{ if .Values.networkPolicy.metricsFrom }}Ingress, {{ end }}Egress]
+  {{- if .Values.networkPolicy.metricsFrom }}
   ingress:
-    # Kubelet probes and Prometheus.
+    # Prometheus.
     - ports:
         - {port: 8080, protocol: TCP}
-      {{- with .Values.networkPolicy.metricsFrom }}
       from:
-        {{- toYaml . | nindent 8 }}
-      {{- end }}
+        {{- toYaml .Values.networkPolicy.metricsFrom | nindent 8 }}
     # Standby operators probe the leader.
     - ports:
         - {port: 8080, protocol: TCP}
@@ -25,6 +25,7 @@ spec:
         - podSelector:
             matchLabels:
               {{- include "tandem.selector" . | nindent 14 }}
+  {{- end }}
   egress:
     # API server.
     - ports:

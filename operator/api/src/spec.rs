@@ -138,8 +138,8 @@ macro_rules! resource {
             #[serde(default)]
             pub pdb: instances::Budgets,
 
-            /// NetworkPolicy that restricts the replication port to the pods of this resource, and the other ports to
-            /// the peers that you name. `tandem local` listens on the loopback interface only.
+            /// NetworkPolicies that admit the pods of this resource, the operator and the peers that you name.
+            /// `tandem local` listens on the loopback interface only.
             #[serde(default)]
             #[x_kube(validation = Rule::new("!has(self.clients) && !has(self.metricsFrom) && \
                                              !has(self.duplicationFrom) || self.enabled")

@@ -16,6 +16,7 @@ use tandem_plan::{Kind, Request, RequestKind};
 use crate::cache::store::Key;
 use crate::earlier;
 use crate::error::{Error, as_sentence};
+use crate::names::INHERITED;
 use crate::tls_stage::TlsStage;
 
 /// Desired state of one resource of any kind.
@@ -28,6 +29,8 @@ pub struct Desired {
     pub owner: OwnerReference,
     /// Namespace of the operator's pods, which network policies must admit.
     pub operator_namespace: String,
+    /// The `SingleMaster` that the cluster of a shard grows from, which network policies must admit too.
+    pub grows_from: Option<String>,
     /// Default server image.
     pub image: String,
     /// Settings that apply without a restart.
@@ -62,6 +65,7 @@ impl Desired {
         let owner = object.controller_owner_ref(&()).ok_or(Error::NotStored)?;
         Ok(Self {
             operator_namespace: namespace.clone(),
+            grows_from: grows_from(object.meta()),
             key: Key::new(namespace, valid.name.to_string()),
             kind: K::KIND,
             owner,
@@ -115,6 +119,12 @@ impl Desired {
         let found = found.or(groups.first());
         found.map_or_else(Arc::default, |group| Arc::clone(&group.template))
     }
+}
+
+fn grows_from(meta: &ObjectMeta) -> Option<String> {
+    let inherited = meta.annotations.as_ref()?.get(INHERITED)?;
+    let inherited: serde_json::Value = serde_json::from_str(inherited).ok()?;
+    Some(inherited["source"].as_str()?.into())
 }
 
 /// Reads the user requests from the annotations.

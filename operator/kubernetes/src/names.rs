@@ -87,12 +87,16 @@ pub const SLICE_SERVICE: &str = "kubernetes.io/service-name";
 pub const NO_POD: &str = "nobody";
 
 /// Value of [`NAME`] for the pods that back up, archive, restore and copy.
-pub(crate) const NAME_OF_TOOLS: &str = "tandem-backup";
+const NAME_OF_TOOLS: &str = "tandem-backup";
 pub(crate) const NAME: &str = "app.kubernetes.io/name";
 const INSTANCE: &str = "app.kubernetes.io/instance";
 
 /// Label of the operator's pods, by which the network policies of the instances admit them.
 pub const OPERATOR: &str = "tandem.dev/operator";
+/// Label of a pod that the network policies of a resource admit: the name of that resource.
+pub const CLIENT_OF: &str = "tandem.dev/client-of";
+/// Annotation of a shard: the `SingleMaster` that its cluster grows from, and the settings that it has inherited.
+pub const INHERITED: &str = "tandem.dev/inherited";
 /// Annotation of an object that a cluster has adopted: the name of the `SingleMaster` that it belonged to.
 pub const ADOPTED_FROM: &str = "tandem.dev/adopted-from";
 

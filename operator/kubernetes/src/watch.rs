@@ -4,6 +4,7 @@ pub mod decoded;
 pub mod duplications;
 pub mod health;
 mod listing;
+mod policies;
 pub(crate) mod shards;
 pub mod stream;
 pub mod tasks;

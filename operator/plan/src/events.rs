@@ -78,8 +78,10 @@ pub enum Reason {
     PasswordChanging,
     /// All instances use the new password.
     PasswordChanged,
-    /// The specification does not restrict which clients can connect.
+    /// A restriction of clients in the specification has no effect.
     ClientsUnrestricted,
+    /// The policies of the namespace decide which clients can connect.
+    ClientsRestricted,
     /// A volume could not be expanded.
     VolumeNotExpanded,
     /// The last writes of a replaced volume have reached its group.
@@ -123,6 +125,7 @@ impl Reason {
             | Self::DuplicationInterrupted
             | Self::VolumeNotExpanded => Severity::Warning,
             Self::FirstPrimary
+            | Self::ClientsRestricted
             | Self::PrimaryResumes
             | Self::WriterSwitched
             | Self::SlotSwitched

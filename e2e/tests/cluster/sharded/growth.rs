@@ -61,12 +61,6 @@ fn external_clients_are_sent_to_an_external_address_until_the_growth_is_undone()
     .unwrap();
     delete(&stage);
     old.ask::<()>(&["SET", "k", "v"]).unwrap();
-    let events = stage.list::<Event>("").unwrap();
-    assert!(
-        events
-            .iter()
-            .any(|it| it.reason.as_deref() == Some("ClientsUnrestricted"))
-    );
 }
 
 #[test]

@@ -32,8 +32,8 @@ impl Default for Budgets {
 pub struct NetworkPolicy {
     /// Whether the operator creates the network policies.
     pub enabled: bool,
-    /// The peers that may connect, besides the operator and Tandem's pods in this namespace. Without this field,
-    /// everyone may, even in a namespace that denies ingress. An empty list leaves the choice to your own policies.
+    /// The peers that may connect, besides the operator and the pods of this resource. Without this field, the
+    /// policies of the namespace decide. An empty list admits only what those name.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(transform = strip_descriptions, length(max = 64))]
     pub clients: Option<Vec<NetworkPolicyPeer>>,
@@ -41,7 +41,7 @@ pub struct NetworkPolicy {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(transform = strip_descriptions, length(max = 64))]
     pub metrics_from: Option<Vec<NetworkPolicyPeer>>,
-    /// The peers that may reach the port for other clusters. Defaults to everyone; they need a certificate.
+    /// The peers that may reach the port for other clusters. Without this field, the policies of the namespace decide.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(transform = strip_descriptions, length(max = 64))]
     pub duplication_from: Option<Vec<NetworkPolicyPeer>>,

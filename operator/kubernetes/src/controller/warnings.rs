@@ -17,15 +17,9 @@ pub(super) async fn announce(
     let warn = |message: &str| announcer.event(&Event::new(Reason::ClientsUnrestricted, message));
     loop {
         let fleet = Arc::clone(&specification.borrow_and_update());
-        let policy = &fleet.network_policy;
-        if fleet.generation != observed && policy.enabled && policy.clients.is_none() {
-            warn(
-                "The NetworkPolicy admits clients from everywhere, even if the namespace denies ingress. Name them in \
-                 spec.networkPolicy.clients.",
-            );
-        }
         // Earlier releases accepted this, so the definition cannot refuse it.
-        if let Some(access) = &fleet.external_access
+        if fleet.generation != observed
+            && let Some(access) = &fleet.external_access
             && access.kind != ServiceType::LoadBalancer
             && (!access.load_balancer_source_ranges.is_empty()
                 || access.load_balancer_class.is_some())

@@ -204,6 +204,7 @@ pub(crate) fn growth(cluster: &Desired, first: &str, source: &str) -> Option<Job
             .map(|_| format!("--other-tls-dir={CERTIFICATE}")),
     );
     let mut pod = pod_template(cluster, &settings, SUFFIX_RW, &arguments)?;
+    pod["metadata"]["labels"][names::CLIENT_OF] = source.into();
     let password =
         json!({"name": format!("{source}-connection"), "key": "password", "optional": true});
     let variables = pod["spec"]["containers"][0]["env"].as_array_mut()?;

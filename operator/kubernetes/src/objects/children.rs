@@ -17,6 +17,8 @@ use tandem_plan::suffix::{SUFFIX_ARCHIVE, SUFFIX_DUPLICATION, SUFFIX_RW, SUFFIX_
 use super::admission::{WRITTEN, is_as_written, only_adds, written};
 use super::budgets::{Surplus, budgets};
 use super::meta::meta;
+pub use super::network::Isolation;
+pub(crate) use super::network::has_ingress;
 use super::traffic::{STATED_FIELDS, with_resets};
 use super::{backup, external, network, service};
 use crate::cache::slim;
@@ -119,13 +121,13 @@ pub const KINDS: [&str; 6] = [
     CronJob::KIND,
 ];
 
-/// Returns all desired objects in the order of creation.
+/// Returns all desired objects in the order of creation, for a namespace that denies ingress.
 pub fn children(desired: &Desired) -> Vec<Child> {
-    children_with(desired, &Surplus::default())
+    children_with(desired, &Surplus::default(), Isolation::Closed)
 }
 
-/// Returns the same objects, with disruption budgets that allow for surplus pods.
-pub(crate) fn children_with(desired: &Desired, surplus: &Surplus) -> Vec<Child> {
+/// Returns the same objects, with disruption budgets that allow for surplus pods, and policies that fit the namespace.
+pub(crate) fn children_with(desired: &Desired, surplus: &Surplus, isolation: Isolation) -> Vec<Child> {
     let mut all = vec![
         child(&account(desired)),
         child(&config(desired)),
@@ -146,7 +148,7 @@ pub(crate) fn children_with(desired: &Desired, surplus: &Surplus) -> Vec<Child> 
         all.extend(budgets(desired, surplus).iter().map(child));
     }
     if desired.valid.network_policy.enabled {
-        all.push(child(&network::policy(desired)));
+        all.extend(network::policy(desired, isolation).iter().map(child));
         all.extend(network::for_backups(desired).iter().map(child));
     }
     all.into_iter().flatten().collect()
@@ -171,10 +173,9 @@ pub fn needed_by_pods(desired: &Desired) -> Vec<Child> {
 }
 
 /// Returns the objects through which other clusters reach the gateway.
-pub fn for_remotes(desired: &Desired) -> Vec<Child> {
+pub fn for_remotes(desired: &Desired, isolation: Isolation) -> Vec<Child> {
     let service = child(&service::pointed(desired, SUFFIX_DUPLICATION));
-    let policy =
-        child(&network::for_remotes(desired)).filter(|_| desired.valid.network_policy.enabled);
+    let policy = network::for_remotes(desired, isolation).and_then(|it| child(&it));
     service.into_iter().chain(policy).collect()
 }
 

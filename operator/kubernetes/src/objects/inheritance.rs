@@ -15,7 +15,8 @@ use tandem_operator_core::resource::server_config;
 use tandem_plan::suffix::SUFFIX_RW;
 use tandem_proto::Side;
 
-const ANNOTATION: &str = "tandem.dev/inherited";
+use crate::names::INHERITED;
+
 
 const EMULATION_KEY: &str = "cluster-emulation";
 /// Keys that suit only a single master, or depend on the size of its machine.
@@ -67,12 +68,12 @@ impl Inheritance {
 
     /// Reads the annotation of a shard.
     pub fn recorded(shard: &ObjectMeta) -> Option<Self> {
-        serde_json::from_str(shard.annotations.as_ref()?.get(ANNOTATION)?).ok()
+        serde_json::from_str(shard.annotations.as_ref()?.get(INHERITED)?).ok()
     }
 
     /// Adds the settings that the resource of a shard does not state, and the annotation.
     pub fn apply(&self, shard: &mut Value) {
-        shard["metadata"]["annotations"][ANNOTATION] = json!(self).to_string().into();
+        shard["metadata"]["annotations"][INHERITED] = json!(self).to_string().into();
         let spec = &mut shard["spec"];
         for (key, value) in &self.config {
             let stated = spec["config"].as_object();

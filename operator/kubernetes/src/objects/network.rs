@@ -1,25 +1,62 @@
-//! The network policies: clients may reach the client ports, and the pods of the resource may reach the link port.
+//! The network policies. They admit the pods of the resource, the operator, and the peers that the specification names.
+//!
+//! Policies add up, and any policy that selects a pod isolates it. So the rule for a port without named peers depends
+//! on the namespace: it admits no other pod to isolated instances, and everyone to those that were open before. If no
+//! peers are named and the instances are open, there is no ingress policy.
+//!
 //! Egress rules are optional, because they block all other outgoing traffic of a pod.
+
+use std::collections::BTreeMap;
 
 use k8s_openapi::api::networking::v1::{
     NetworkPolicy, NetworkPolicyEgressRule, NetworkPolicyIngressRule, NetworkPolicyPeer,
     NetworkPolicyPort, NetworkPolicySpec,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use tandem_api::labels::MANAGER;
+use tandem_api::labels::{CLUSTER, MANAGER, RESOURCE};
 use tandem_plan::suffix::SUFFIX_DUPLICATION;
 
 use super::external;
 use super::meta::meta;
 use crate::desired::Desired;
 use crate::names::{
-    EXTERNAL_OFFSET, NAME, NAME_OF_TOOLS, OPERATOR, PORT_DUPLICATION, PORT_LINK, PORT_REDIS,
+    CLIENT_OF, EXTERNAL_OFFSET, NAME, OPERATOR, PORT_DUPLICATION, PORT_LINK, PORT_REDIS,
     PORT_RW, PORT_SENTINEL, backup_policy, backup_selector, cluster_selector, selector,
 };
 
 /// Ports of DNS servers. Policies see the port of the pod, which is 5353 on `OpenShift`.
 const PORTS_DNS: [u16; 2] = [53, 5353];
+
+/// The treatment of connections to the instances, apart from the operator's own policies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Isolation {
+    /// No other policy selects them, so everyone can connect.
+    Open,
+    /// Another policy selects them, so only the peers that some policy admits can connect.
+    Closed,
+}
+
+/// Whether the instances get ingress rules.
+pub(crate) fn has_ingress(desired: &Desired, isolation: Isolation) -> bool {
+    let named = &desired.valid.network_policy;
+    let lists = [&named.clients, &named.metrics_from, &named.duplication_from];
+    named.enabled && (isolation == Isolation::Closed || lists.iter().any(|it| it.is_some()))
+}
+
+/// Returns the peers of a rule; `None` stands for everyone. `own` is never empty, because an empty list would also admit
+/// everyone.
+fn admitted(
+    named: Option<&Vec<NetworkPolicyPeer>>,
+    own: Vec<NetworkPolicyPeer>,
+    isolation: Isolation,
+) -> Option<Vec<NetworkPolicyPeer>> {
+    match (named, isolation) {
+        (Some(named), _) => Some([named.clone(), own].concat()),
+        (None, Isolation::Closed) => Some(own),
+        (None, Isolation::Open) => None,
+    }
+}
 
 fn ports(names: &[&str]) -> Vec<NetworkPolicyPort> {
     names
@@ -55,34 +92,38 @@ fn pods(selector: LabelSelector) -> NetworkPolicyPeer {
     }
 }
 
-/// Returns the peers that need the client ports whichever clients are named: the operator, and the instances and Jobs
-/// in the namespace. Those of other resources are included, because shards and a growth connect across resources.
-fn own_clients(desired: &Desired) -> [NetworkPolicyPeer; 2] {
-    let labelled = |key: &str, value: &str| LabelSelector {
-        match_labels: Some([(key.into(), value.into())].into()),
+/// Returns the peers that need the client ports whichever clients are named: the operator, the instances and Jobs of the
+/// resource and of the other shards, and the two sides of a growth.
+fn own_clients(desired: &Desired) -> Vec<NetworkPolicyPeer> {
+    let matching = |labels: BTreeMap<String, String>| LabelSelector {
+        match_labels: Some(labels),
         ..LabelSelector::default()
     };
+    let labelled = |labels: &[(&str, &str)]| {
+        let labels = labels.iter().map(|&(key, value)| (key.into(), value.into()));
+        matching(labels.collect())
+    };
+    let namespace = ("kubernetes.io/metadata.name", &*desired.operator_namespace);
     let operator = NetworkPolicyPeer {
-        namespace_selector: Some(labelled(
-            "kubernetes.io/metadata.name",
-            &desired.operator_namespace,
-        )),
-        ..pods(labelled(OPERATOR, "true"))
+        namespace_selector: Some(labelled(&[namespace])),
+        ..pods(labelled(&[(OPERATOR, "true")]))
     };
-    let managed = pods(LabelSelector {
-        match_expressions: Some(vec![LabelSelectorRequirement {
-            key: NAME.into(),
-            operator: "In".into(),
-            values: Some(vec![MANAGER.into(), NAME_OF_TOOLS.into()]),
-        }]),
-        ..LabelSelector::default()
-    });
-    [operator, managed]
+    let name = &desired.valid.name;
+    let mut near = vec![
+        instances(desired),
+        matching(backup_selector(name)),
+        labelled(&[(CLIENT_OF, desired.cluster().unwrap_or(name.as_str()))]),
+    ];
+    near.extend(desired.cluster().map(|it| labelled(&[(CLUSTER, it)])));
+    let source = desired.grows_from.as_deref();
+    near.extend(source.map(|it| labelled(&[(NAME, MANAGER), (RESOURCE, it)])));
+    let near = near.into_iter().map(pods);
+    [operator].into_iter().chain(near).collect()
 }
 
 /// Returns the rules for clients, links and metrics. A rule with an empty `from` admits everyone, so an empty list in
 /// the specification must never become one.
-fn ingress(desired: &Desired) -> Vec<NetworkPolicyIngressRule> {
+fn ingress(desired: &Desired, isolation: Isolation) -> Vec<NetworkPolicyIngressRule> {
     let valid = &desired.valid;
     let named = &valid.network_policy;
     let sidecars = valid.extras.sidecars.iter();
@@ -104,14 +145,10 @@ fn ingress(desired: &Desired) -> Vec<NetworkPolicyIngressRule> {
         open.push(numbered(PORT_SENTINEL));
     }
     open.extend_from_slice(&of_sidecars);
-    let mut clients = named.clients.clone();
-    if let Some(peers) = &mut clients {
-        peers.extend(own_clients(desired));
-    }
     let mut rules = vec![
         NetworkPolicyIngressRule {
             ports: Some(open),
-            from: clients,
+            from: admitted(named.clients.as_ref(), own_clients(desired), isolation),
         },
         NetworkPolicyIngressRule {
             ports: Some(ports(&["link"])),
@@ -181,8 +218,8 @@ pub(super) fn for_backups(desired: &Desired) -> Option<NetworkPolicy> {
     })
 }
 
-/// Returns the policy of the instances.
-pub(super) fn policy(desired: &Desired) -> NetworkPolicy {
+/// Returns the policy of the instances, if they need one.
+pub(super) fn policy(desired: &Desired, isolation: Isolation) -> Option<NetworkPolicy> {
     let allowed = desired.valid.network_policy.egress.as_ref();
     let mut internal = vec![PORT_REDIS, PORT_RW, PORT_LINK];
     // An instance forwards external clients to the master's port for them.
@@ -197,31 +234,30 @@ pub(super) fn policy(desired: &Desired) -> NetworkPolicy {
     if desired.valid.groups.iter().any(|group| group.is_quorum) {
         internal.push(PORT_DUPLICATION);
     }
-    let mut types = vec!["Ingress".to_string()];
+    let ingress = has_ingress(desired, isolation).then(|| ingress(desired, isolation));
+    let mut types = Vec::from_iter(ingress.as_ref().map(|_| "Ingress".to_string()));
     types.extend(allowed.map(|_| "Egress".into()));
-    NetworkPolicy {
+    (!types.is_empty()).then(|| NetworkPolicy {
         metadata: meta(desired, desired.valid.name.as_str()),
         spec: Some(NetworkPolicySpec {
             pod_selector: Some(instances(desired)),
             policy_types: Some(types),
-            ingress: Some(ingress(desired)),
+            ingress,
             egress: allowed.map(|allowed| egress(desired, &internal, &allowed.duplication_ports)),
         }),
-    }
+    })
 }
 
-/// Returns the policy that opens the port for other clusters. Mutual TLS authenticates them.
-pub(super) fn for_remotes(desired: &Desired) -> NetworkPolicy {
-    let mut from = desired.valid.network_policy.duplication_from.clone();
-    if let Some(peers) = &mut from {
-        // The replicas of a quorum forward other clusters to their primary.
-        peers.push(pods(instances(desired)));
-    }
+/// Returns the policy of the port for other clusters, if the instances need one.
+pub(super) fn for_remotes(desired: &Desired, isolation: Isolation) -> Option<NetworkPolicy> {
+    let named = desired.valid.network_policy.duplication_from.as_ref();
+    // The replicas of a quorum forward other clusters to their primary.
+    let own = vec![pods(instances(desired))];
     let rule = NetworkPolicyIngressRule {
         ports: Some(vec![numbered(PORT_DUPLICATION)]),
-        from,
+        from: admitted(named, own, isolation),
     };
-    NetworkPolicy {
+    has_ingress(desired, isolation).then(|| NetworkPolicy {
         metadata: meta(
             desired,
             desired.valid.name.service(SUFFIX_DUPLICATION).as_str(),
@@ -232,5 +268,5 @@ pub(super) fn for_remotes(desired: &Desired) -> NetworkPolicy {
             ingress: Some(vec![rule]),
             egress: None,
         }),
-    }
+    })
 }

@@ -16,7 +16,9 @@ use crate::cache::nodes::NodeView;
 use crate::cache::slim;
 use crate::cache::store::Key;
 use crate::desired::Desired;
-use crate::names::{self, READER};
+use crate::names::{self, POD, READER};
+use crate::objects::children::Isolation;
+use crate::objects::pod::live_meta;
 use crate::objects::{backup, external};
 use crate::observe::volumes::Volumes;
 use crate::observe::volumes::is_retired;
@@ -76,6 +78,30 @@ impl Owned<'_> {
     pub(crate) fn node_of(self, pod: &Pod) -> Option<Option<NodeView>> {
         let name = pod.spec.as_ref()?.node_name.as_deref()?;
         self.world.node(name)
+    }
+
+    /// Returns whether a user's network policy isolates an instance. Its pod may not exist yet, or have labels from
+    /// admission.
+    pub(crate) fn isolation(self) -> Isolation {
+        let (desired, pods) = (self.desired, self.pods());
+        let namespace = &desired.key.namespace;
+        let planned = desired.valid.groups.iter().flat_map(|group| {
+            let names = desired.valid.instances(group, None).into_iter();
+            names.map(|name| {
+                let meta = live_meta(desired, &name, &group.name);
+                let mut labels = group.template.scheduling.pod_labels.clone();
+                labels.extend(meta.labels.unwrap_or_default());
+                labels.insert(POD.into(), name.to_string());
+                labels
+            })
+        });
+        let live = pods.values().filter_map(|it| it.metadata.labels.clone());
+        let mut all = live.chain(planned);
+        if all.any(|labels| self.world.policies.isolate(namespace, &labels)) {
+            Isolation::Closed
+        } else {
+            Isolation::Open
+        }
     }
 
     /// Returns the volumes that instances use or may use again.

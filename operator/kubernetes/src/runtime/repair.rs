@@ -23,11 +23,12 @@ use crate::archive::Change;
 use crate::desired::Desired;
 use crate::error::Error;
 use crate::objects::children::{
-    Child, KINDS, awaits_restore, children_with, for_remotes, optional_names,
+    Child, Isolation, KINDS, awaits_restore, children_with, for_remotes, has_ingress, optional_names,
 };
 use crate::ownership;
 use crate::write::failures::{Part, Target};
 
+const POLICY: &str = "NetworkPolicy";
 /// Interval between checks without a notification.
 const RECHECK_INTERVAL: Duration = Duration::from_mins(5);
 /// Timeout of a write, after which it is retried.
@@ -151,16 +152,23 @@ impl Repairer {
     fn differences(&self, desired: &Desired) -> Vec<(Target, Write)> {
         let world = self.runtime.world();
         let surplus = self.runtime.role_labels.surplus(self.runtime.own(desired));
-        let mut all = children_with(desired, &surplus);
+        let isolation = self.runtime.own(desired).isolation();
+        let mut all = children_with(desired, &surplus, isolation);
         if self.runtime.restore_stage(desired).is_unfinished() {
             all.retain(|child| !awaits_restore(child, &desired.valid));
         }
-        let mut undecided = None;
-        match self.runtime.ingress() {
-            Ingress::Open(_) | Ingress::Group(_) => all.extend(for_remotes(desired)),
-            Ingress::Unknown => undecided = Some(desired.valid.name.service(SUFFIX_DUPLICATION)),
-            Ingress::Closed => {}
-        }
+        let remotes = desired.valid.name.service(SUFFIX_DUPLICATION);
+        let exists = |kind: &str| world.child(kind, &desired.key, remotes.as_str()).is_some();
+        let ingress = self.runtime.ingress();
+        let exposing = for_remotes(desired, isolation).into_iter();
+        all.extend(exposing.filter(|child| match ingress {
+            Ingress::Open(_) | Ingress::Group(_) => true,
+            Ingress::Unknown => child.kind == POLICY && exists(POLICY),
+            Ingress::Closed => false,
+        }));
+        let is_undecided = |kind: &str, name: &str| {
+            ingress == Ingress::Unknown && kind != POLICY && name == remotes.as_str()
+        };
         let part = Part::Whole;
         let mut found = Vec::new();
         for child in &all {
@@ -199,7 +207,7 @@ impl Repairer {
             let unwanted = cache.of(&desired.key).into_iter().filter(|(name, live)| {
                 !all.iter()
                     .any(|child| child.kind == kind && child.name() == name)
-                    && undecided.as_ref().is_none_or(|kept| kept.as_str() != name)
+                    && !is_undecided(kind, name)
                     && !is_in_use(kind, name)
                     && self.is_deletable(kind, &live.metadata, desired)
                     && live.metadata.deletion_timestamp.is_none()
@@ -208,6 +216,11 @@ impl Repairer {
                 let target = Target { kind, name, part };
                 (target, Write::Delete(live))
             }));
+        }
+        // By itself, the policy for other clusters would close all other ports, so it goes first.
+        let is_of_remotes = |it: &Target| it.kind == POLICY && it.name == remotes.as_str();
+        if !has_ingress(desired, isolation) && found.iter().any(|(it, _)| is_of_remotes(it)) {
+            found.retain(|(it, _)| it.kind != POLICY || is_of_remotes(it));
         }
         found
     }
@@ -261,6 +274,19 @@ impl Task {
         }
     }
 
+    /// Says why applications may be refused, if the policy that was written names none of them.
+    fn announce_isolation(&self) {
+        let (desired, target) = (&self.desired, &self.target);
+        if (target.kind, target.name.as_str()) == (POLICY, desired.valid.name.as_str())
+            && desired.valid.network_policy.clients.is_none()
+            && self.runtime.own(desired).isolation() == Isolation::Closed
+        {
+            let message = "A NetworkPolicy of this namespace isolates the instances, so only the clients that it \
+                           admits can connect. Name others in spec.networkPolicy.clients.";
+            self.announcer.event(&Event::new(Reason::ClientsRestricted, message));
+        }
+    }
+
     async fn write(&self, write: Write) -> Result<(), Error> {
         let (desired, target) = (&self.desired, &self.target);
         let writes = self.runtime.writes();
@@ -270,20 +296,23 @@ impl Task {
                 let is_target =
                     |child: &Child| child.kind == target.kind && child.name() == target.name;
                 let surplus = self.runtime.role_labels.surplus(self.runtime.own(desired));
-                let Some(child) = children_with(desired, &surplus)
+                let isolation = self.runtime.own(desired).isolation();
+                let Some(child) = children_with(desired, &surplus, isolation)
                     .into_iter()
-                    .chain(for_remotes(desired))
+                    .chain(for_remotes(desired, isolation))
                     .find(is_target)
                 else {
                     return Ok(());
                 };
                 writes.create(desired, target, child.value).await?;
+                self.announce_isolation();
                 tracing::info!(%resource, %target, "object created");
             }
             Write::Merge(repair) => {
                 writes
                     .merge(desired, target, &repair.live, repair.change)
                     .await?;
+                self.announce_isolation();
                 // The label of a new primary may be waiting for the budget.
                 if target.kind == "PodDisruptionBudget" {
                     self.runtime.changed().notify_one();

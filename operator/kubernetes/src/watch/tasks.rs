@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::{Node, ObjectReference, Secret};
+use k8s_openapi::api::networking::v1::NetworkPolicy;
 use kube::api::DynamicObject;
 use kube::core::{ApiResource, DynamicResourceScope, PartialObjectMeta};
 use kube::runtime::events::{self, EventType, Recorder};
@@ -24,6 +25,7 @@ use tokio::task::JoinSet;
 use super::decoded::Decoded;
 use super::health::Need;
 use super::listing::Listing;
+use super::policies::{self, Selectors};
 use super::stream::watch;
 use super::world::{Scope, Wakes, World};
 use crate::cache::slim::Cached;
@@ -172,6 +174,11 @@ impl World {
                 watching.tasks.spawn(watched.follow());
             }
             watching.spawn_secrets(self, namespace);
+            watching.tasks.spawn(follow_policies(
+                Arc::clone(self),
+                namespace.map(str::to_string),
+                self.listings.add(namespace),
+            ));
         }
         watching.spawn_nodes(self);
         watching
@@ -291,13 +298,7 @@ where
         if self.need() == Need::Status {
             self.listing.send_replace(Listing::Done);
         } else if self.namespace.is_some() && is_refused(error) {
-            self.listing.send_if_modified(|listing| {
-                let is_first = *listing == Listing::Pending;
-                if is_first {
-                    *listing = Listing::Refused;
-                }
-                is_first
-            });
+            note_refusal(&self.listing);
         }
     }
 
@@ -335,6 +336,46 @@ where
         }
         self.world.wake(key, self.wakes);
     }
+}
+
+/// Watches the network policies of all authors. No controller starts before their list is complete, because it would
+/// take a closed namespace for an open one.
+async fn follow_policies(world: Arc<World>, only: Option<String>, listing: latest::Sender<Listing>) {
+    let only = only.as_deref();
+    let mut events = watch(world.api::<Decoded<NetworkPolicy>>(only), None);
+    let mut listed = Selectors::new();
+    while let Some(event) = events.next().await {
+        if only.is_some() && event.as_ref().is_err_and(is_refused) {
+            note_refusal(&listing);
+        }
+        match (event.ok()).and_then(|it| usable(&world.client, "NetworkPolicy", it)) {
+            Some(Event::Init) => listed.clear(),
+            Some(Event::InitApply(policy)) => _ = policies::insert(&mut listed, &policy),
+            Some(Event::InitDone) => {
+                world.policies.replace(only, std::mem::take(&mut listed));
+                world.policies_changed(only);
+                listing.send_replace(Listing::Done);
+            }
+            Some(Event::Apply(policy)) if world.policies.apply(&policy) => {
+                world.policies_changed(policy.meta().namespace.as_deref());
+            }
+            Some(Event::Delete(policy)) if world.policies.delete(&policy) => {
+                world.policies_changed(policy.meta().namespace.as_deref());
+            }
+            Some(Event::Apply(_) | Event::Delete(_)) | None => {}
+        }
+    }
+}
+
+/// Marks a list as refused, unless it has succeeded before.
+fn note_refusal(listing: &latest::Sender<Listing>) {
+    listing.send_if_modified(|listing| {
+        let is_first = *listing == Listing::Pending;
+        if is_first {
+            *listing = Listing::Refused;
+        }
+        is_first
+    });
 }
 
 /// Whether the API server rejected the watch, so that an immediate retry would fail too.

@@ -26,6 +26,7 @@ use tokio::sync::{Notify, Semaphore};
 use super::duplications::Duplications;
 use super::health::Health;
 use super::listing::Listings;
+use super::policies::Policies;
 use crate::cache::nodes::NodeView;
 use crate::cache::slim::Cached;
 use crate::cache::store::{Cache, Key};
@@ -88,6 +89,7 @@ pub struct World {
     /// All other managed objects, by kind.
     pub children: BTreeMap<&'static str, Cache<DynamicObject>>,
     pub duplications: Duplications,
+    pub(crate) policies: Policies,
     /// State of the watches.
     pub health: Arc<Health>,
     /// Progress of the initial lists.
@@ -126,6 +128,7 @@ impl World {
             slices: Cache::default(),
             children,
             duplications: Duplications::default(),
+            policies: Policies::default(),
             health: Arc::default(),
             listings: Listings::default(),
             background_writes: Semaphore::new(BACKGROUND_WRITES),
@@ -193,6 +196,16 @@ impl World {
         let listeners = self.listeners.read();
         for listener in listeners.values().flat_map(BTreeMap::values) {
             listener.changed.notify_one();
+        }
+    }
+
+    /// Wakes the repairers of a namespace, or of all namespaces.
+    pub(crate) fn policies_changed(&self, namespace: Option<&str>) {
+        let listeners = self.listeners.read();
+        let near = listeners.iter();
+        let near = near.filter(|(key, _)| namespace.is_none_or(|it| it == key.namespace));
+        for listener in near.flat_map(|(_, of_name)| of_name.values()) {
+            listener.repair_due.notify_one();
         }
     }
 

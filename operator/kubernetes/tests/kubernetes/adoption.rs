@@ -27,7 +27,7 @@ pub(crate) fn objects(server: &Server) -> Vec<(&'static str, String, Value)> {
 /// Returns a server with the objects of a resource that was deleted without them.
 async fn orphans() -> Server {
     let server = Server::new();
-    let spec = json!({"reclaimPolicy": "Delete", "replicasPerMaster": 2});
+    let spec = json!({"reclaimPolicy": "Delete", "replicasPerMaster": 2, "networkPolicy": {"clients": []}});
     server.put("doublemasters", "dm", resource(&spec));
     let is_complete = |it: &Server| {
         let counts = [

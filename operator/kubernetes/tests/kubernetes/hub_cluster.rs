@@ -107,13 +107,14 @@ async fn an_external_member_has_no_pods_and_the_hub_is_exposed() {
     let mut spec = spec();
     spec["members"][0]["external"] = json!({"secretName": "east"});
     spec["services"] = json!({"duplication": {"type": "LoadBalancer"}});
+    super::isolation::deny_ingress(&server, &json!({}));
     put(&server, "hubclusters", "HubCluster", &spec);
     let (shared, scope, _watching) = shared(&server);
     let is_deployed = |server: &Server| {
         let cluster = server.get("hubclusters", "s").unwrap_or_default();
         server.names("pods") == ["s-hub-0", "s-west-0"]
             && server.names("services") == ["s", "s-duplication", "s-ro", "s-rw", "s-west"]
-            && server.names("networkpolicies") == ["s", "s-duplication"]
+            && server.names("networkpolicies") == ["deny", "s", "s-duplication"]
             && cluster["status"]["groups"][2]["reason"]
                 .to_string()
                 .contains("kubectl tandem invite")
@@ -125,4 +126,7 @@ async fn an_external_member_has_no_pods_and_the_hub_is_exposed() {
     let service = &server.get("services", "s-duplication").unwrap()["spec"];
     assert_eq!(service["type"], "LoadBalancer");
     assert_eq!(service["ports"][0]["targetPort"], 9379);
+    let policy = server.get("networkpolicies", "s-duplication").unwrap();
+    let peers = &policy["spec"]["ingress"][0]["from"];
+    assert_eq!(peers, &json!([{"podSelector": policy["spec"]["podSelector"]}]));
 }

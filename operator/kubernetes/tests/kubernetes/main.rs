@@ -15,6 +15,7 @@ mod claims;
 mod encryption;
 mod growth;
 mod hub_cluster;
+mod isolation;
 mod moves;
 mod objects;
 mod operating;

@@ -367,7 +367,7 @@ fn the_optional_names_are_those_of_the_objects_that_a_specification_can_drop() {
         json!({"replicasPerMaster": 2, "sync": {"mode": "Quorum"}, "sentinel": {"enabled": true}}),
     ));
     let plain = desired(&json!({}));
-    let for_remotes = children::for_remotes(&plain).into_iter();
+    let for_remotes = children::for_remotes(&plain, children::Isolation::Closed).into_iter();
     all.extend(for_remotes.map(|child| (child.kind, child.name().to_string())));
     let optional: BTreeSet<_> = all
         .difference(&required)

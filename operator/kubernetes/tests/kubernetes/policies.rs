@@ -4,7 +4,7 @@ use kube::api::DynamicObject;
 use serde_json::{Value, json};
 use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::objects;
-use tandem_kubernetes::objects::children::{Child, children};
+use tandem_kubernetes::objects::children::{Child, Isolation, children};
 
 use super::{desired, instance, pod_of, revision};
 
@@ -224,7 +224,7 @@ fn named_clients_leave_no_rule_open_and_keep_the_operator_and_the_jobs() {
         desired.operator_namespace = "system".into();
         let policy = child(&desired, "NetworkPolicy", "dm").value;
         let mut rules = policy["spec"]["ingress"].as_array().unwrap().clone();
-        let remotes = objects::children::for_remotes(&desired);
+        let remotes = objects::children::for_remotes(&desired, Isolation::Open);
         rules.push(remotes[1].value["spec"]["ingress"][0].clone());
         assert_eq!(rules.len(), 3 + named.len());
         assert!(
@@ -239,12 +239,17 @@ fn named_clients_leave_no_rule_open_and_keep_the_operator_and_the_jobs() {
             "podSelector": {"matchLabels": {"tandem.dev/operator": "true"}},
         });
         assert_eq!(own[0], operator);
-        let names = [pod_of(&desired, "dm-a-0"), backup_pod(&desired)]
-            .map(|pod| pod["metadata"]["labels"]["app.kubernetes.io/name"].clone());
-        assert_eq!(
-            own[1]["podSelector"]["matchExpressions"][0]["values"],
-            json!(names)
-        );
+        let is_admitted = |pod: Value| {
+            own[1..].iter().any(|peer| {
+                let mut labels = peer["podSelector"]["matchLabels"].as_object().unwrap().iter();
+                labels.all(|(key, value)| pod["metadata"]["labels"][key] == *value)
+            })
+        };
+        for pod in [pod_of(&desired, "dm-a-0"), backup_pod(&desired)] {
+            let of_other = pod.to_string().replace("\"dm\"", "\"other\"");
+            assert!(is_admitted(pod));
+            assert!(!is_admitted(serde_json::from_str(&of_other).unwrap()));
+        }
     }
 }
 

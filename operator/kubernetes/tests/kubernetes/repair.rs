@@ -170,7 +170,7 @@ const CHILDREN: [(&str, &str); 11] = [
 async fn settled(server: &Server) -> Fixture {
     let fixture = Fixture::on(
         server,
-        desired(&json!({"services": {"rw": {"annotations": {"lb": "x"}}}})),
+        desired(&json!({"services": {"rw": {"annotations": {"lb": "x"}}}, "networkPolicy": {"clients": []}})),
     )
     .await;
     fixture.start("dm-a-0").await.unwrap();

@@ -32,7 +32,7 @@ fn budgets(desired: &Desired) -> Vec<String> {
 /// Returns a server on which an operator has created all objects of a `SingleMaster` called `dm`.
 async fn deployed() -> Server {
     let server = Server::new();
-    let mut single = resource(&json!({}));
+    let mut single = resource(&json!({"networkPolicy": {"clients": []}}));
     single["kind"] = json!("SingleMaster");
     server.put("singlemasters", "dm", single);
     let is_complete = |it: &Server| {
