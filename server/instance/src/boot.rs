@@ -86,6 +86,7 @@ async fn resume(instance: &Arc<Instance>, is_new: bool) -> anyhow::Result<()> {
                 None => StoredRole::Waiting,
             };
             meta.follow = primary;
+            meta.discards_for = None;
         })?;
         return Ok(());
     }
@@ -186,6 +187,7 @@ fn take_configuration(instance: &Instance, moved: Option<&Peer>) -> std::io::Res
         return instance.role.reassign(instance, |appointment, meta| {
             configure(meta);
             meta.follow = Some(primary.clone());
+            meta.discards_for.take_if(|source| source != primary);
             appointment.role = StoredRole::Replica;
         });
     }

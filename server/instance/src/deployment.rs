@@ -68,6 +68,7 @@ fn check_secrets() -> io::Result<()> {
 fn forget_addresses(meta: &mut Meta) {
     meta.role = StoredRole::Waiting;
     meta.follow = None;
+    meta.discards_for = None;
     meta.peers.clear();
     meta.group_peers.clear();
     meta.neighbours.clear();

@@ -162,6 +162,10 @@ pub struct Meta {
     /// Whether a full resync has discarded data and is not complete. The instance cannot be
     /// promoted.
     pub unfinished_resync: bool,
+    /// The source whose data is to replace all local data, after `REPLICAOF` with `FORCE`. Until it has, the instance
+    /// serves no data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub discards_for: Option<Target>,
     /// What a new directory under an operator may still lack.
     #[serde(default, skip_serializing_if = "Filling::is_over")]
     pub filling: Filling,

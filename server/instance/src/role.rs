@@ -2,7 +2,7 @@
 //! a change of role reaches the identity file.
 
 use crate::base::random::random_u64;
-use crate::identity::{Meta, Target};
+use crate::identity::{Meta, StoredRole, Target};
 use crate::lost::describe_holes;
 use crate::state::{Instance, known_epoch};
 use std::io;
@@ -26,6 +26,12 @@ impl Instance {
         if self.meta.read().unfinished_resync {
             return Some("a full resync is incomplete".to_owned());
         }
+        // A replica may still be promoted, which cancels the request.
+        if let Some(reason) = self.describe_discard()
+            && self.meta.read().role == StoredRole::Writer
+        {
+            return Some(reason);
+        }
         for database in self.store.opened() {
             if database.has_holes() {
                 let commit = database.commit();
@@ -43,6 +49,37 @@ impl Instance {
             }
         }
         None
+    }
+
+    /// Says that the data is about to be discarded, and how to keep it; `None` if it is not.
+    pub fn describe_discard(&self) -> Option<String> {
+        let source = self.meta.read().discards_for.clone()?;
+        Some(format!(
+            "the data of this instance is being replaced by that of {source}; wait, or keep it with REPLICAOF NO ONE"
+        ))
+    }
+
+    /// Stops the writes of a master until the data of a peer has replaced its own.
+    pub fn discard_for_peer(&self, peer: Target) -> Result<(), RoleError> {
+        let was_writable = self.is_writable();
+        let stored = (self.role).reassign(self, |_, meta| meta.discards_for = Some(peer));
+        if stored.is_err() && was_writable {
+            let epoch = self.meta.read().epoch;
+            self.resume_writer(epoch)?;
+        }
+        stored.map_err(RoleError::Persist)
+    }
+
+    /// Lets a master keep the data that it was about to discard, unless part of that is gone already.
+    pub fn cancel_discard(&self) -> Result<(), RoleError> {
+        let mut cancelled = None;
+        let stored = self.update(|meta| {
+            if meta.role == StoredRole::Writer && !meta.unfinished_resync {
+                cancelled = meta.discards_for.take().map(|_| meta.epoch);
+            }
+        });
+        stored.map_err(RoleError::Persist)?;
+        cancelled.map_or(Ok(()), |epoch| self.resume_writer(epoch).map(drop))
     }
 
     /// Whether a log has failed for good. That of a partition that has left counts, since it cannot be removed.
@@ -108,7 +145,19 @@ impl Instance {
 
     /// Follows a primary of the local group.
     pub fn follow(&self, epoch: Epoch, target: Target) -> Result<(), RoleError> {
+        self.follow_discarding(epoch, target, false)
+    }
+
+    /// Like [`Self::follow`]. With `discards`, the data of that primary replaces the local data.
+    pub fn follow_discarding(
+        &self,
+        epoch: Epoch,
+        target: Target,
+        discards: bool,
+    ) -> Result<(), RoleError> {
         self.role.follow(self, epoch, |meta| {
+            let discards = discards || meta.discards_for.as_ref() == Some(&target);
+            meta.discards_for = discards.then(|| target.clone());
             meta.follow = Some(target);
             // This voter may be elected again before the card of its successor has arrived.
             if self.quorum.is_member() && !meta.peers.is_empty() {
@@ -216,6 +265,7 @@ impl RoleHost for Instance {
             .retain(|origin| self.is_open(&Origin::from(*origin)));
         next.appoint(appointment);
         next.follow = None;
+        next.discards_for = None;
         // In Async mode, peers are set by the operator or the administrator who promotes the instance.
         if self.quorum.is_member() {
             next.inherit_peers();

@@ -475,6 +475,7 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         databases: Vec::new(),
         lost_databases: std::collections::BTreeSet::new(),
         unfinished_resync: false,
+        discards_for: None,
         may_evict: store.selectable().all(|one| one.cells.keys() == 0),
         is_upgraded: true,
         settings_begin: Some(0),

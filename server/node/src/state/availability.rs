@@ -53,6 +53,9 @@ impl Server {
         }
         let role = self.instance.meta().role;
         if role == StoredRole::Writer {
+            if let Some(reason) = self.instance.describe_discard() {
+                return Err(Refusal::new(Code::Loading, reason));
+            }
             self.check_room_for_role()?;
         }
         let text = match role {
@@ -82,17 +85,28 @@ impl Server {
         }
     }
 
-    /// Whether reads are rejected because the primary is unreachable or data is missing.
+    /// Whether reads are rejected because the primary is unreachable, or data is missing or about to be discarded.
     #[inline]
     pub fn is_stale(&self) -> bool {
-        self.tuning.is_stale.load(Ordering::Relaxed)
+        self.tuning.is_stale.load(Ordering::Relaxed) && self.is_still_stale()
+    }
+
+    /// The flag outlasts a full resync until the next review.
+    #[cold]
+    fn is_still_stale(&self) -> bool {
+        self.needs_link_to_read() || self.lacks_most_data() || self.discards_data()
+    }
+
+    fn discards_data(&self) -> bool {
+        self.instance.describe_discard().is_some()
     }
 
     /// Returns the error for commands that [`is_stale`](Self::is_stale) rejects.
     #[cold]
     pub fn stale_reason(&self) -> Refusal {
-        // The flag outlasts a refill until the next review.
-        if !self.needs_link_to_read() || self.lacks_most_data() {
+        if let Some(reason) = self.instance.describe_discard() {
+            Refusal::new(Code::Loading, reason)
+        } else if !self.needs_link_to_read() || self.lacks_most_data() {
             Refusal::fixed(
                 Code::Loading,
                 "files of this instance were damaged; it takes its data from another one",
@@ -141,7 +155,7 @@ impl Server {
             let is_streaming = |link: &LinkStatus| link.state == LinkState::Streaming;
             stale = self.needs_link_to_read() && !links.status().0.iter().any(is_streaming);
         }
-        stale |= self.lacks_most_data();
+        stale |= self.lacks_most_data() || self.discards_data();
         // A lag of 0 disables the check, as in Redis.
         let needed = if lag.is_zero() { 0 } else { needed };
         tuning.replicas_needed.store(needed, Ordering::Relaxed);

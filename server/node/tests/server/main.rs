@@ -17,6 +17,7 @@ mod commands;
 mod compact;
 mod conflicts;
 mod direct_reads;
+mod discarding;
 mod elections;
 mod encrypted;
 mod eviction;

@@ -20,6 +20,9 @@ pub enum CommandError {
     /// A master can only take the state of one of its peers.
     #[error("ERR In double master mode, can not set other server as the peer-master")]
     OtherPeer,
+    /// The voters would bring the discarded data back.
+    #[error("ERR a master in quorum mode cannot discard its data, which its voters keep; leave quorum mode first")]
+    DiscardInQuorum,
     /// Two peers have the same server id.
     #[error("ERR server id {0} is named twice; each group has an id of its own")]
     Twice(ServerId),
@@ -73,25 +76,26 @@ impl Links {
         if meta.role == StoredRole::Writer && !meta.peers.is_empty() {
             let mut peers = meta.peers.iter().map(|peer| &peer.target);
             let peer = peers.find(|peer| is_same(peer, &target));
-            let mode = if force {
-                FullMode::Overwrite
-            } else {
-                FullMode::Merge
-            };
-            return self.request_full(peer.ok_or(CommandError::OtherPeer)?, mode);
+            let peer = peer.ok_or(CommandError::OtherPeer)?;
+            if force {
+                return self.discard_for(peer);
+            }
+            instance.cancel_discard()?;
+            return self.request_full(peer, FullMode::Merge);
         }
         *instance.import.requested.lock() = Some(target.clone());
         let same = meta.role == StoredRole::Replica && meta.follow.as_ref() == Some(&target);
         // The change of the role may begin the link before this thread does.
         let request = Request {
             target: target.clone(),
-            force,
         };
         *self.shared.requested.lock() = Some(request);
-        let followed = if same {
-            Ok(())
-        } else {
-            instance.follow(meta.epoch, target)
+        let followed = match (same, force) {
+            (true, false) => Ok(()),
+            (true, true) => instance
+                .update(|meta| meta.discards_for = Some(target))
+                .map_err(RoleError::Persist),
+            (false, _) => instance.follow_discarding(meta.epoch, target, force),
         };
         let dials = dialer::adjust(&self.shared);
         let unused = self.shared.requested.lock().take();
@@ -104,9 +108,26 @@ impl Links {
         Ok(())
     }
 
-    /// Runs `SLAVEOF NO ONE`: separates a pair, or promotes a replica with the next epoch.
+    /// Stops the writes of this master, and replaces its data with that of a peer.
+    fn discard_for(&self, peer: &Target) -> Result<(), CommandError> {
+        let instance = &self.shared.instance;
+        if instance.quorum.is_member() {
+            return Err(CommandError::DiscardInQuorum);
+        }
+        instance.discard_for_peer(peer.clone())?;
+        for dial in dialer::adjust(&self.shared) {
+            if dial.wanted.target == *peer {
+                dialer::begin(&dial, &self.shared);
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs `SLAVEOF NO ONE`: separates a pair, or promotes a replica with the next epoch. Either keeps the data that was
+    /// about to be discarded.
     pub fn slaveof_no_one(&self) -> Result<(), CommandError> {
         let instance = &self.shared.instance;
+        instance.cancel_discard()?;
         let meta = instance.meta();
         match meta.role {
             StoredRole::Writer if !meta.peers.is_empty() => instance.pair(None)?,

@@ -130,13 +130,21 @@ impl Host for Applier {
         if !is_unfinished && self.adoption.replaces_data_set(&instance.meta()) {
             instance.store.conflicts().clear();
         }
+        let mut is_cancelled = false;
         instance.update(|meta| {
-            meta.unfinished_resync = is_unfinished;
+            // An ended link still applies what it has received, while the instance may accept writes again.
+            let is_wanted = meta.unfinished_resync || meta.discards_for.is_some();
+            is_cancelled = is_unfinished && meta.role == StoredRole::Writer && !is_wanted;
+            meta.unfinished_resync = is_unfinished && !is_cancelled;
             if !is_unfinished {
                 meta.lost_databases
                     .retain(|number| self.withheld.contains_key(number));
             }
-        })
+        })?;
+        if is_cancelled {
+            return Err(io::Error::other("this primary keeps its data"));
+        }
+        Ok(())
     }
 
     fn stop_writing(&self) -> io::Result<()> {
@@ -151,6 +159,8 @@ impl Host for Applier {
             let remembered = self.adoption.remember(instance);
             remembered.map_err(|error| error.to_string())?;
         }
+        let discarded = instance.update(|meta| meta.discards_for = None);
+        discarded.map_err(|error| error.to_string())?;
         let meta = instance.meta();
         // In quorum mode, `quorum::resume` makes the instance writable again, after a promotion.
         if meta.role == StoredRole::Writer && !instance.quorum.is_member() {
@@ -419,6 +429,7 @@ impl Applier {
         }
         if progress.has_begun_resync && !self.has_begun_resync.swap(true, Ordering::Relaxed) {
             let is_requested = upstream.requested_resync.lock().is_some();
+            let is_requested = is_requested || shared.instance.meta().discards_for.is_some();
             let mut attempts = counts.attempts.lock();
             if is_requested {
                 attempts.end_series();

@@ -162,6 +162,7 @@ async fn session(
         within(CONNECT_TIMEOUT, Box::pin(check_source(shared, upstream))).await??;
     }
     contact.is_trusted = source.is_trusted;
+    let is_forced = shared.instance.meta().discards_for.as_ref() == Some(&upstream.wanted.target);
     // Continues a full resync that was interrupted by a crash, with one source only, because the
     // local state is partly discarded.
     let unfinished = if shared.instance.meta().unfinished_resync {
@@ -170,7 +171,9 @@ async fn session(
         None
     };
     let unfinished_mode = unfinished.is_some().then_some(FullMode::Overwrite);
-    let requested = upstream.requested_resync.lock().or(unfinished_mode);
+    let forced_mode = is_forced.then_some(FullMode::Overwrite);
+    let requested = forced_mode.or(*upstream.requested_resync.lock());
+    let requested = requested.or(unfinished_mode);
     let agreed =
         exchange_hello(shared, &settings, upstream, source, requested, &mut socket).await?;
     contact.worked = true;

@@ -38,8 +38,6 @@ pub(crate) struct LinkSpec {
 #[derive(Debug)]
 pub struct Request {
     pub(crate) target: Target,
-    /// Whether the local state is discarded.
-    pub(crate) force: bool,
 }
 
 impl Request {
@@ -47,9 +45,6 @@ impl Request {
     pub(crate) fn apply(&self, upstream: &Upstream) -> bool {
         let is_meant = upstream.wanted.target == self.target;
         upstream.by_hand.fetch_or(is_meant, Ordering::Relaxed);
-        if is_meant && self.force {
-            *upstream.requested_resync.lock() = Some(FullMode::Overwrite);
-        }
         is_meant
     }
 }

@@ -156,6 +156,9 @@ fn readiness(subject: &Subject) -> Result<&'static str, String> {
             .not_eligible()
             .unwrap_or_else(|| "it is a primary that does not accept writes".to_owned())),
         StoredRole::Replica => {
+            if let Some(reason) = instance.describe_discard() {
+                return Err(reason);
+            }
             if server.is_stale() {
                 return Err(
                     "the primary is unreachable and replica-serve-stale-data is \
