@@ -133,6 +133,17 @@ impl Site {
         all.iter().map(|one| one.traffic.copies).sum()
     }
 
+    /// Waits until the status says that a removal waits for this reason.
+    fn wait_for_removal(&self, why: &str) {
+        let waits = wait_for("a removal that waits", HEAL_TIMEOUT, || {
+            let remote = &status_json(&self.local)["duplication"]["remotes"][0];
+            let reason = remote["reason"].as_str().unwrap_or_default();
+            ensure!(remote["state"] == "Leaving" && reason.contains(why), "{remote}");
+            Ok(Some(()))
+        });
+        waits.unwrap();
+    }
+
     fn wait_until_alone(&self) {
         for instance in self.local.instances().unwrap() {
             let removed = wait_for("the removal of the remote", HEAL_TIMEOUT, || {

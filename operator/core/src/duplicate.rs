@@ -10,7 +10,7 @@ use tandem_plan::duplication::{DuplicationStep, Outcome, Planner};
 use tandem_plan::fleet::Fleet;
 use tandem_plan::observed::InstanceObservation;
 use tandem_plan::outcome::GroupPlan;
-use tandem_plan::{Address, Observed};
+use tandem_plan::{Address, Observed, Reply};
 use tandem_proto::{Code, Refusal};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 use tokio::task::JoinSet;
@@ -34,6 +34,8 @@ pub(crate) struct Duplicator {
     error: Option<String>,
     /// Commands that end the wait of an instance for a duplication.
     releases: JoinSet<()>,
+    /// Answers to requests, which the next reconcile hands to the runtime.
+    pub(crate) replies: Vec<Reply>,
 }
 
 impl Duplicator {
@@ -97,6 +99,7 @@ impl Duplicator {
             announcer.say(text);
         }
         self.error = error;
+        self.replies = plan.replies;
         plan.summary
     }
 

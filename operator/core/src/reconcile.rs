@@ -159,9 +159,12 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
             .is_none_or(|when| when != "no");
         self.tracker.set_syncs(syncs);
         let now_ms = unix_ms();
-        let observed = observe(self.runtime.as_ref(), &self.tracker).await?;
+        let mut observed = observe(self.runtime.as_ref(), &self.tracker).await?;
+        let replies = std::mem::take(&mut self.duplicator.replies);
+        (observed.requests).retain(|request| replies.iter().all(|it| it.request != *request));
         let mut plan = (self.plan)(&fleet, &observed, &self.conditions, now_ms);
         let violations = plan.disarm(&observed);
+        plan.replies.extend(replies);
         debug_assert!(violations.is_empty(), "{violations:?}:\n{plan}");
         if !violations.is_empty() {
             tracing::error!(

@@ -8,6 +8,7 @@
 //! switchover  a=dm-a-1     the same, to this instance
 //! failover    a[=dm-a-1]   the same, without waiting for the old primary
 //! resync      dm-a-1       copies all data from the source of this instance
+//! abandon     tj           ends a deleted duplication with this cluster without its pending writes
 //! ```
 
 use std::fmt;
@@ -25,6 +26,8 @@ pub enum RequestKind {
     Failover,
     /// Starts a full resync.
     Resync,
+    /// Gives up the writes that the end of a duplication waits for.
+    Abandon,
 }
 
 impl RequestKind {
@@ -34,11 +37,12 @@ impl RequestKind {
             Self::Switchover => "switchover",
             Self::Failover => "failover",
             Self::Resync => "resync",
+            Self::Abandon => "abandon",
         }
     }
 
     /// All types of request.
-    pub const ALL: [Self; 3] = [Self::Switchover, Self::Failover, Self::Resync];
+    pub const ALL: [Self; 4] = [Self::Switchover, Self::Failover, Self::Resync, Self::Abandon];
 }
 
 /// A request as the user wrote it, not validated yet.
@@ -47,7 +51,7 @@ impl RequestKind {
 pub struct Request {
     /// The requested operation.
     pub kind: RequestKind,
-    /// `<slot>`, `<slot>=<instance>` or `<instance>`.
+    /// `<slot>`, `<slot>=<instance>`, `<instance>` or `<cluster>`.
     pub text: String,
 }
 
@@ -69,6 +73,8 @@ pub enum Target {
     },
     /// One instance.
     Instance(InstanceName),
+    /// Another cluster.
+    Remote(String),
 }
 
 impl Request {
@@ -77,6 +83,7 @@ impl Request {
         let wanted = match self.kind {
             RequestKind::Switchover | RequestKind::Failover => "<group> or <group>=<instance>",
             RequestKind::Resync => "<instance>",
+            RequestKind::Abandon => return Ok(Target::Remote(self.text.trim().into())),
         };
         let bad = |error: tandem_api::NameError| format!("`{}`: {error}; use {wanted}", self.text);
         let text = self.text.trim();

@@ -28,7 +28,7 @@ impl FleetPlan {
                 self.replies.retain(|reply| match reply.request.target() {
                     Ok(Target::Instance(name)) => name.group() != group.group.as_str(),
                     Ok(Target::Slot { group: name, .. }) => name != group.group,
-                    Err(_) => true,
+                    Ok(Target::Remote(_)) | Err(_) => true,
                 });
             }
             all.extend(found);

@@ -11,7 +11,7 @@ use crate::support::wait_until_restored;
 
 #[test]
 #[ignore = "slow"]
-fn a_duplication_survives_failures_of_both_clusters_and_ends_without_the_remote() {
+fn a_duplication_survives_failures_of_both_clusters_and_delivers_its_last_writes() {
     let story = Story::begin();
     let (mut bj, tj) = (Site::pair(1), Site::pair(0));
     // A shorter log would be sent as it is.
@@ -58,9 +58,17 @@ fn a_duplication_survives_failures_of_both_clusters_and_ends_without_the_remote(
     );
 
     line.cut();
-    let begun = Instant::now();
+    let last = Load::new("last", 0..1000);
+    last.write(bj.rw, 1).unwrap();
     bj.edit(|text| text.split("---").next().unwrap().into());
+    bj.wait_for_removal("is not connected");
+    line.heal();
+    let begun = Instant::now();
     bj.wait_until_alone();
     story.says(format_args!("removed after {:.1?}", begun.elapsed()));
     load.check(tj.rw, &[]).unwrap();
+    last.check(tj.rw, &[]).unwrap();
+    // The other side has learnt of the end, so it waits for nothing.
+    tj.edit(|text| text.split("---").next().unwrap().into());
+    tj.wait_until_alone();
 }

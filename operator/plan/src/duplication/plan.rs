@@ -1,7 +1,5 @@
 //! The driver: chooses the gateway, configures the declared remotes, and removes the others.
 
-use std::collections::BTreeMap;
-
 use tandem_api::InstanceName;
 use tandem_api::duplication::Dial;
 use tandem_api::instances::{GatewayStatus, RemoteSummary};
@@ -11,14 +9,15 @@ use tandem_proto::{Code, Refusal};
 use super::declared::Declared;
 use super::gateway::{Gateway, GatewayChoice, RemoteView};
 use super::invitation::check_cluster_name;
-use super::removal::{Removal, was_member, writes_for_others};
+use super::removal::{Removals, was_member, writes_for_others};
 use super::status::{self, Report};
 use super::step::{Command, DuplicationStep, Outcome};
-use super::wanted::{Wanted, collect, misdirected};
+use super::wanted::{Problem, Wanted, collect, misdirected};
 use super::{summary, writer};
 use crate::events::{Event, Reason};
 use crate::fleet::Fleet;
 use crate::observed::Observed;
+use crate::request::{Reply, Request, RequestKind};
 
 /// Whether other clusters connect to this one.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,6 +49,8 @@ pub struct DuplicationPlan {
     pub summary: Option<GatewayStatus>,
     /// Events of the resource.
     pub events: Vec<Event>,
+    /// Answers to requests that give up pending writes.
+    pub replies: Vec<Reply>,
 }
 
 impl DuplicationPlan {
@@ -59,6 +60,25 @@ impl DuplicationPlan {
                 remote: remote.into(),
                 command,
             }));
+    }
+
+    /// Answers a request to give up writes, unless a removal is still under way.
+    fn answer(&mut self, request: &Request, is_known: bool) {
+        let remote = request.text.trim();
+        let (reason, message) = if !is_known {
+            let why = "there is no gateway, or the Duplications cannot be listed; repeat it later";
+            (Reason::RequestRefused, why.into())
+        } else if self.steps.iter().any(|it| it.remote == remote && matches!(it.command, Command::Remove(..))) {
+            return;
+        } else {
+            (Reason::RequestDone, format!("no removal waits for {remote}"))
+        };
+        self.events.push(Event::new(reason, format!("{request}: {message}")));
+        self.replies.push(Reply {
+            request: request.clone(),
+            done: is_known,
+            message,
+        });
     }
 
     fn describe(&mut self, remote: RemoteSummary) {
@@ -73,7 +93,9 @@ impl DuplicationPlan {
 #[derive(Debug, Default)]
 pub struct Planner {
     choice: GatewayChoice,
-    removals: BTreeMap<(InstanceName, String), Removal>,
+    removals: Removals,
+    /// The request to give up the writes of a remote, in the current plan.
+    abandon: Option<Request>,
     /// Answers to the latest steps. A success counts for one plan, an error until the next attempt.
     outcomes: Vec<Outcome>,
 }
@@ -107,15 +129,22 @@ impl Planner {
         if gateway.is_some() && active.is_none() {
             plan.add("", name.map(|name| Command::Cluster(name.into())));
         }
+        self.removals.begin_plan(active.map(|it| it.instance));
+        let mut requests = observed.requests.iter();
+        self.abandon = requests.find(|it| it.kind == RequestKind::Abandon).cloned();
         for one in &wanted {
             let found = match active {
                 Some(gateway) => Some(gateway.find(&one.spec.remote.name)),
                 None => (gateway.is_some() && in_use.is_none()).then(RemoteView::default),
             };
+            let mut removal = None;
             if let Some(found) = found.as_ref().filter(|_| active.is_some()) {
+                let remote = &one.spec.remote.name;
+                removal = self.remove(&mut plan, fleet, remote, &one.dropped(found), now_ms);
                 plan.add(&one.spec.remote.name, one.commands(found));
             }
-            self.report(&mut plan, one, found.as_ref(), now_ms);
+            let removal = removal.map(|why| ("Removing", why));
+            self.report(&mut plan, one, found.as_ref(), removal, now_ms);
         }
         for object in &declared.objects {
             if let Some(problem) = misdirected(fleet, object) {
@@ -123,9 +152,14 @@ impl Planner {
                     .push(Report::new(object, Some(problem), now_ms));
             }
         }
-        match active.filter(|_| declared.is_complete) {
-            Some(gateway) => self.remove_others(&mut plan, fleet, &wanted, gateway, now_ms),
-            None => self.removals.clear(),
+        let informed = active.filter(|_| declared.is_complete);
+        if let Some(gateway) = informed {
+            self.remove_others(&mut plan, fleet, &wanted, gateway, now_ms);
+        }
+        if let Some(request) = &self.abandon
+            && (informed.is_some() || !observed.is_incomplete(&fleet.timing))
+        {
+            plan.answer(request, informed.is_some());
         }
         if let Some(summary) = &mut plan.summary {
             summary.cluster = name.unwrap_or_default().into();
@@ -162,10 +196,12 @@ impl Planner {
         plan: &mut DuplicationPlan,
         wanted: &Wanted<'_>,
         found: Option<&RemoteView<'_>>,
+        removal: Option<Problem>,
         now_ms: u64,
     ) {
         let (spec, remote) = (wanted.spec, &wanted.spec.remote.name);
-        let problem = status::problem(wanted, found, self.refusal(&plan.steps, remote));
+        let refusal = self.refusal(&plan.steps, remote);
+        let problem = removal.or_else(|| status::problem(wanted, found, refusal));
         let nothing = RemoteView::default();
         let found = found.unwrap_or(&nothing);
         plan.describe(summary::remote(
@@ -210,6 +246,25 @@ impl Planner {
         plan.reports.push(report);
     }
 
+    /// Plans the removal of some duplications with a remote, or returns why it waits.
+    fn remove(
+        &mut self,
+        plan: &mut DuplicationPlan,
+        fleet: &Fleet,
+        remote: &str,
+        leaving: &RemoteView<'_>,
+        now_ms: u64,
+    ) -> Option<String> {
+        let is_abandoned = self.abandon.as_ref().is_some_and(|it| it.text.trim() == remote);
+        let commands = self.removals.remove(leaving, is_abandoned, now_ms);
+        let obstacle = commands.map(|all| plan.add(remote, all)).err()?;
+        Some(format!(
+            "The removal waits until both clusters have the last writes: {obstacle}. To give them up, annotate {} \
+             with tandem.dev/abandon={remote}, or run DUP REMOVE on the gateway",
+            fleet.name
+        ))
+    }
+
     fn remove_others(
         &mut self,
         plan: &mut DuplicationPlan,
@@ -218,7 +273,6 @@ impl Planner {
         gateway: Gateway<'_>,
         now_ms: u64,
     ) {
-        let mut previous = std::mem::take(&mut self.removals);
         for name in gateway.remotes().iter().map(|remote| &remote.name) {
             // An invalid name may be a misspelling of this one.
             let mut declared = wanted.iter().map(|one| &one.spec.remote.name);
@@ -237,14 +291,10 @@ impl Planner {
                 ));
                 continue;
             }
-            let key = (gateway.instance.clone(), name.clone());
-            let mut removal = previous
-                .remove(&key)
-                .unwrap_or_else(|| Removal::new(now_ms));
-            plan.add(name, removal.commands(&found, is_member, now_ms));
-            self.removals.insert(key, removal);
-            let mut reasons = found.duplications.iter().map(|one| one.reason.as_str());
-            let obstacle = reasons.find(|reason| is_member && !reason.is_empty());
+            let obstacle = self.remove(plan, fleet, name, &found, now_ms);
+            if self.removals.may_forget(name, &found, now_ms) {
+                plan.add(name, [Command::Forget]);
+            }
             let refused = self
                 .refusal(&plan.steps, name)
                 .map(|refusal| match refusal.code {
@@ -252,11 +302,8 @@ impl Planner {
                     Code::TryAgain => refusal.to_string(),
                     _ => refusal.text.to_string(),
                 });
-            let why = refused.as_deref().or(obstacle).unwrap_or(if is_member {
-                "It hands its writes over to the hub"
-            } else {
-                "Its Duplication was deleted"
-            });
+            let why = refused.or(obstacle);
+            let why = why.as_deref().unwrap_or("It is no longer declared");
             plan.describe(summary::remote(
                 name,
                 is_member,

@@ -165,7 +165,7 @@ impl Report {
         report.status.observed_at = rfc3339(now_ms);
         let event = match &problem {
             None => Reason::DuplicationReady,
-            Some(("Starting" | "Copying" | "Paused", _)) => Reason::DuplicationWaiting,
+            Some(("Starting" | "Copying" | "Paused" | "Removing", _)) => Reason::DuplicationWaiting,
             Some(_) => Reason::DuplicationInterrupted,
         };
         let is_ready = problem.is_none();

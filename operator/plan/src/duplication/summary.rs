@@ -27,7 +27,7 @@ pub(super) fn remote(
         None if lag_ms >= LAGGING_MS => "Lagging",
         None => "Active",
         Some("Leaving") => "Leaving",
-        Some("Copying") => "Syncing",
+        Some("Copying" | "Removing") => "Syncing",
         Some("NeedsCopy") => "LostPlace",
         Some(reason) if reason != "NoGateway" && phase(found) < Phase::Copy => "Joining",
         Some(_) => "Isolated",

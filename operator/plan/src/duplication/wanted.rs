@@ -163,6 +163,21 @@ fn terms(fleet: &Fleet, spec: &DuplicationSpec) -> Result<Vec<Terms>, String> {
 }
 
 impl Wanted<'_> {
+    /// Returns the duplications that have left the specification. Only an explicit list removes a database, because the
+    /// default depends on the configuration.
+    pub(super) fn dropped<'f>(&self, found: &RemoteView<'f>) -> RemoteView<'f> {
+        let listed = self.terms.as_ref().ok();
+        let listed = listed.filter(|_| !self.spec.databases.is_empty());
+        let mut duplications = found.duplications.clone();
+        duplications.retain(|one| {
+            listed.is_some_and(|all| all.iter().all(|it| it.database != one.terms.database))
+        });
+        RemoteView {
+            duplications,
+            ..*found
+        }
+    }
+
     /// Returns the commands that make the definitions on the gateway match. Without a usable
     /// invitation, the keys and addresses stay as they are.
     pub(super) fn commands(&self, found: &RemoteView<'_>) -> Vec<Command> {
@@ -182,14 +197,6 @@ impl Wanted<'_> {
             }
         } else if found.remote.is_none() {
             return commands;
-        }
-        // Only an explicit list removes a database. The default depends on the configuration.
-        for one in &found.duplications {
-            let database = one.terms.database;
-            if !self.spec.databases.is_empty() && all.iter().all(|terms| terms.database != database)
-            {
-                commands.push(Command::Remove(database, one.id));
-            }
         }
         let is_paused = self.spec.state == State::Paused;
         for terms in all {

@@ -72,6 +72,8 @@ pub(super) fn answer_requests(
     for request in &observed.requests {
         let outcome = match request.target() {
             Err(error) => Some(Err(error)),
+            // The plan of the duplications answers it.
+            Ok(Target::Remote(_)) => None,
             Ok(Target::Instance(_)) if answers.resync.is_some() => None,
             Ok(Target::Instance(name)) => match resync(fleet, groups, &name, observed, clock) {
                 Ok(step) => {

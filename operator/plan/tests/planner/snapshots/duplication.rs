@@ -9,7 +9,7 @@ use tandem_plan::duplication::{
     Declared, DuplicationPlan, Ingress, Invitation, Planner, SharedKey,
 };
 use tandem_plan::fleet::Fleet;
-use tandem_plan::{Kind as _, Observed};
+use tandem_plan::{Kind as _, Observed, Request, RequestKind};
 use tandem_proto::status::duplication::{
     ClusterStatus, DefinitionKind, DuplicationStatus, Phase, RemoteStatus, Terms,
 };
@@ -19,13 +19,14 @@ use tandem_proto::{Refusal, ServerId, StoredDatabase};
 use super::fixture::answering;
 
 const NOTHING: [&str; 0] = [];
-const REMOVAL: [&str; 2] = ["REMOVE 0 7", "FORGET tj"];
+const REMOVAL: [&str; 1] = ["REMOVE 0 7"];
 
 struct World {
     fleet: Fleet,
     declared: Declared,
     masters: Vec<&'static str>,
     cluster: Option<ClusterStatus>,
+    requests: Vec<Request>,
     planner: Planner,
     last: DuplicationPlan,
     now_ms: u64,
@@ -79,6 +80,7 @@ impl World {
                 duplications: vec![duplication],
                 accepts_initial_writer: true,
             }),
+            requests: Vec::new(),
             planner: Planner::default(),
             last: DuplicationPlan::default(),
             now_ms: 0,
@@ -115,10 +117,26 @@ impl World {
         world
     }
 
+    /// A pair whose Duplication was deleted while `tj` lacks records.
+    fn deleted() -> Self {
+        let mut world = Self::streaming();
+        world.declared.objects.clear();
+        (world.database().pending, world.database().lag_ms) = (100, 3_600_000);
+        assert_eq!(world.after(0), NOTHING);
+        world
+    }
+
+    fn remote_reason(&self) -> &str {
+        &self.last.summary.as_ref().unwrap().remotes[0].reason
+    }
+
     /// Plans after some seconds, and returns the commands.
     fn after(&mut self, seconds: u64) -> Vec<String> {
         self.now_ms += seconds * 1000;
-        let mut observed = Observed::default();
+        let mut observed = Observed {
+            requests: self.requests.clone(),
+            ..Observed::default()
+        };
         for name in &self.masters {
             let name = InstanceName::parse(name).unwrap();
             let mut seen = answering(&name);
@@ -421,13 +439,69 @@ fn a_member_stays_while_it_is_the_writer_for_other_clusters() {
 }
 
 #[test]
-fn an_unreachable_member_has_time_to_reconnect_to_each_gateway() {
-    let mut world = World::leaving();
-    world.cluster().remotes[0].is_connected = false;
-    assert_eq!(world.after(6), NOTHING);
-    world.masters = vec!["dm-hub-1"];
-    assert_eq!([world.after(1), world.after(6)], [NOTHING; 2]);
+fn a_deleted_duplication_delivers_its_backlog_even_if_clients_keep_writing() {
+    let mut world = World::deleted();
+    assert_eq!([world.after(2), world.after(58)], [NOTHING; 2]);
+    assert!(world.remote_reason().contains("100 records to send to tj"));
+    // The oldest pending record is still from before the deletion, and then from after it.
+    world.database().lag_ms = 61_000;
+    assert_eq!(world.after(1), NOTHING);
+    world.database().lag_ms = 10;
     assert_eq!(world.after(1), REMOVAL);
+
+    world.cluster().duplications.clear();
+    assert_eq!(world.after(1), NOTHING, "tj has to learn of the end");
+    assert_eq!(world.after(1), ["FORGET tj"]);
+}
+
+#[test]
+fn no_timeout_ends_a_removal_but_a_request_does() {
+    let obstacles: [(fn(&mut World), &str); 3] = [
+        (|it| it.cluster().remotes[0].is_connected = false, "tj is not connected"),
+        (|it| it.database().phase = Phase::Paused, "it is paused"),
+        (|it| it.database().reason = "no answer".into(), "no answer"),
+    ];
+    for (obstruct, reason) in obstacles {
+        for mut world in [World::deleted(), World::leaving()] {
+            (world.database().pending, world.database().lag_ms) = (100, 0);
+            obstruct(&mut world);
+            assert_eq!([world.after(2), world.after(1_000_000)], [NOTHING; 2]);
+            let said = world.remote_reason();
+            assert!(said.contains(reason) && said.contains("abandon=tj"), "{said}");
+
+            let (kind, text) = (RequestKind::Abandon, "sh".into());
+            world.requests = vec![Request { kind, text }];
+            assert_eq!(world.after(1), NOTHING);
+            world.requests[0].text = "tj".into();
+            assert_eq!(world.after(1), REMOVAL);
+            assert_eq!(world.last.replies, []);
+            world.cluster().duplications.clear();
+            world.after(1);
+            assert!(world.last.replies[0].done);
+        }
+    }
+}
+
+#[test]
+fn a_removal_does_not_wait_for_a_cluster_that_has_ended_its_side() {
+    let mut world = World::deleted();
+    world.database().phase = Phase::Prepare;
+    world.cluster().remotes[0].is_connected = false;
+    assert_eq!(world.after(2), REMOVAL);
+}
+
+#[test]
+fn a_database_that_leaves_the_list_delivers_its_backlog() {
+    let mut world = World::streaming();
+    let mut dropped = world.database().clone();
+    (dropped.id, dropped.terms.database) = (8, StoredDatabase(1));
+    (dropped.pending, dropped.lag_ms) = (5, 3_600_000);
+    world.cluster().duplications.push(dropped);
+    world.object().spec.databases = from_value(json!([{"source": 0, "target": 0}])).unwrap();
+    assert_eq!([world.after(1), world.after(60)], [NOTHING; 2]);
+    assert_eq!(world.reason("Ready"), "Removing");
+    world.cluster().duplications[1].pending = 0;
+    assert_eq!(world.after(1), ["REMOVE 1 8"]);
 }
 
 #[test]
