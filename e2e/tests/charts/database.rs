@@ -29,7 +29,8 @@ fn a_database_and_the_template_of_shards_get_the_same_additions() {
         "config": {"appendonly": true, "maxmemory": 10_000_000_000_u64, "save": "", "timeout": null},
         "networkPolicy": {"clients": []},
     });
-    let labels = json!({"app.kubernetes.io/name": "tandem-database", "tandem.dev/client-of": "tandem"});
+    let labels =
+        json!({"app.kubernetes.io/name": "tandem-database", "tandem.dev/client-of": "tandem"});
     let expected = json!({
         "auth": {"secretName": "tandem-password"},
         "config": {"appendonly": "yes", "maxmemory": "10000000000", "save": ""},

@@ -138,7 +138,10 @@ impl Site {
         let waits = wait_for("a removal that waits", HEAL_TIMEOUT, || {
             let remote = &status_json(&self.local)["duplication"]["remotes"][0];
             let reason = remote["reason"].as_str().unwrap_or_default();
-            ensure!(remote["state"] == "Leaving" && reason.contains(why), "{remote}");
+            ensure!(
+                remote["state"] == "Leaving" && reason.contains(why),
+                "{remote}"
+            );
             Ok(Some(()))
         });
         waits.unwrap();

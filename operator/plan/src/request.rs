@@ -42,7 +42,12 @@ impl RequestKind {
     }
 
     /// All types of request.
-    pub const ALL: [Self; 4] = [Self::Switchover, Self::Failover, Self::Resync, Self::Abandon];
+    pub const ALL: [Self; 4] = [
+        Self::Switchover,
+        Self::Failover,
+        Self::Resync,
+        Self::Abandon,
+    ];
 }
 
 /// A request as the user wrote it, not validated yet.

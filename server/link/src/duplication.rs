@@ -35,7 +35,7 @@ pub use backlog::Backlog;
 pub use border::admit;
 pub use catalog::{Catalog, Key, Remote};
 pub use command::{Command, CommandError};
-pub use copies::surplus;
+pub use copies::compare;
 pub use facts::{Comparison, Facts, Holding, Holdings, Sharding, Surplus};
 pub use report::{GroupReport, Promise, Stay};
 pub use shards::SharedCatalog;

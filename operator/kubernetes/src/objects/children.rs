@@ -127,7 +127,11 @@ pub fn children(desired: &Desired) -> Vec<Child> {
 }
 
 /// Returns the same objects, with disruption budgets that allow for surplus pods, and policies that fit the namespace.
-pub(crate) fn children_with(desired: &Desired, surplus: &Surplus, isolation: Isolation) -> Vec<Child> {
+pub(crate) fn children_with(
+    desired: &Desired,
+    surplus: &Surplus,
+    isolation: Isolation,
+) -> Vec<Child> {
     let mut all = vec![
         child(&account(desired)),
         child(&config(desired)),

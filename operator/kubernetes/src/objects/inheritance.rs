@@ -17,7 +17,6 @@ use tandem_proto::Side;
 
 use crate::names::INHERITED;
 
-
 const EMULATION_KEY: &str = "cluster-emulation";
 /// Keys that suit only a single master, or depend on the size of its machine.
 const OWN_KEYS: [&str; 7] = [

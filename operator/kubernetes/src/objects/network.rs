@@ -21,8 +21,8 @@ use super::external;
 use super::meta::meta;
 use crate::desired::Desired;
 use crate::names::{
-    CLIENT_OF, EXTERNAL_OFFSET, NAME, OPERATOR, PORT_DUPLICATION, PORT_LINK, PORT_REDIS,
-    PORT_RW, PORT_SENTINEL, backup_policy, backup_selector, cluster_selector, selector,
+    CLIENT_OF, EXTERNAL_OFFSET, NAME, OPERATOR, PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW,
+    PORT_SENTINEL, backup_policy, backup_selector, cluster_selector, selector,
 };
 
 /// Ports of DNS servers. Policies see the port of the pod, which is 5353 on `OpenShift`.
@@ -100,7 +100,9 @@ fn own_clients(desired: &Desired) -> Vec<NetworkPolicyPeer> {
         ..LabelSelector::default()
     };
     let labelled = |labels: &[(&str, &str)]| {
-        let labels = labels.iter().map(|&(key, value)| (key.into(), value.into()));
+        let labels = labels
+            .iter()
+            .map(|&(key, value)| (key.into(), value.into()));
         matching(labels.collect())
     };
     let namespace = ("kubernetes.io/metadata.name", &*desired.operator_namespace);

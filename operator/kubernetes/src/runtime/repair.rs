@@ -23,7 +23,8 @@ use crate::archive::Change;
 use crate::desired::Desired;
 use crate::error::Error;
 use crate::objects::children::{
-    Child, Isolation, KINDS, awaits_restore, children_with, for_remotes, has_ingress, optional_names,
+    Child, Isolation, KINDS, awaits_restore, children_with, for_remotes, has_ingress,
+    optional_names,
 };
 use crate::ownership;
 use crate::write::failures::{Part, Target};
@@ -283,7 +284,8 @@ impl Task {
         {
             let message = "A NetworkPolicy of this namespace isolates the instances, so only the clients that it \
                            admits can connect. Name others in spec.networkPolicy.clients.";
-            self.announcer.event(&Event::new(Reason::ClientsRestricted, message));
+            self.announcer
+                .event(&Event::new(Reason::ClientsRestricted, message));
         }
     }
 

@@ -96,5 +96,6 @@ fn is_own(policy: &NetworkPolicy) -> bool {
         |resource: &String| name == *resource || name == format!("{resource}-{SUFFIX_DUPLICATION}");
     let resource = policy.labels().get(labels::RESOURCE);
     is_controlled
-        || (policy.annotations().contains_key(labels::OWNER) && resource.is_some_and(is_named_after))
+        || (policy.annotations().contains_key(labels::OWNER)
+            && resource.is_some_and(is_named_after))
 }

@@ -340,7 +340,11 @@ where
 
 /// Watches the network policies of all authors. No controller starts before their list is complete, because it would
 /// take a closed namespace for an open one.
-async fn follow_policies(world: Arc<World>, only: Option<String>, listing: latest::Sender<Listing>) {
+async fn follow_policies(
+    world: Arc<World>,
+    only: Option<String>,
+    listing: latest::Sender<Listing>,
+) {
     let only = only.as_deref();
     let mut events = watch(world.api::<Decoded<NetworkPolicy>>(only), None);
     let mut listed = Selectors::new();

@@ -128,5 +128,8 @@ async fn an_external_member_has_no_pods_and_the_hub_is_exposed() {
     assert_eq!(service["ports"][0]["targetPort"], 9379);
     let policy = server.get("networkpolicies", "s-duplication").unwrap();
     let peers = &policy["spec"]["ingress"][0]["from"];
-    assert_eq!(peers, &json!([{"podSelector": policy["spec"]["podSelector"]}]));
+    assert_eq!(
+        peers,
+        &json!([{"podSelector": policy["spec"]["podSelector"]}])
+    );
 }

@@ -241,7 +241,10 @@ fn named_clients_leave_no_rule_open_and_keep_the_operator_and_the_jobs() {
         assert_eq!(own[0], operator);
         let is_admitted = |pod: Value| {
             own[1..].iter().any(|peer| {
-                let mut labels = peer["podSelector"]["matchLabels"].as_object().unwrap().iter();
+                let mut labels = peer["podSelector"]["matchLabels"]
+                    .as_object()
+                    .unwrap()
+                    .iter();
                 labels.all(|(key, value)| pod["metadata"]["labels"][key] == *value)
             })
         };

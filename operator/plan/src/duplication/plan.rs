@@ -68,12 +68,20 @@ impl DuplicationPlan {
         let (reason, message) = if !is_known {
             let why = "there is no gateway, or the Duplications cannot be listed; repeat it later";
             (Reason::RequestRefused, why.into())
-        } else if self.steps.iter().any(|it| it.remote == remote && matches!(it.command, Command::Remove(..))) {
+        } else if self
+            .steps
+            .iter()
+            .any(|it| it.remote == remote && matches!(it.command, Command::Remove(..)))
+        {
             return;
         } else {
-            (Reason::RequestDone, format!("no removal waits for {remote}"))
+            (
+                Reason::RequestDone,
+                format!("no removal waits for {remote}"),
+            )
         };
-        self.events.push(Event::new(reason, format!("{request}: {message}")));
+        self.events
+            .push(Event::new(reason, format!("{request}: {message}")));
         self.replies.push(Reply {
             request: request.clone(),
             done: is_known,
@@ -255,7 +263,10 @@ impl Planner {
         leaving: &RemoteView<'_>,
         now_ms: u64,
     ) -> Option<String> {
-        let is_abandoned = self.abandon.as_ref().is_some_and(|it| it.text.trim() == remote);
+        let is_abandoned = self
+            .abandon
+            .as_ref()
+            .is_some_and(|it| it.text.trim() == remote);
         let commands = self.removals.remove(leaving, is_abandoned, now_ms);
         let obstacle = commands.map(|all| plan.add(remote, all)).err()?;
         Some(format!(

@@ -82,14 +82,19 @@ impl Removals {
         let mut obstacles = Vec::new();
         for one in &leaving.duplications {
             let known = self.previous.get(&one.id).copied();
-            let handover = self.current.entry(one.id).or_insert(known.unwrap_or(Handover::new(now_ms)));
+            let handover = self
+                .current
+                .entry(one.id)
+                .or_insert(known.unwrap_or(Handover::new(now_ms)));
             obstacles.extend(handover.obstacle(one, leaving, now_ms));
         }
         match obstacles.into_iter().next() {
             Some(obstacle) if !is_abandoned => Err(obstacle),
             _ => {
                 let all = leaving.duplications.iter();
-                Ok(all.map(|it| Command::Remove(it.terms.database, it.id)).collect())
+                Ok(all
+                    .map(|it| Command::Remove(it.terms.database, it.id))
+                    .collect())
             }
         }
     }

@@ -25,11 +25,16 @@ pub enum Restored {
     Already,
 }
 
+/// Returns a connected cluster that a backup with these records must not reach.
+type FindStranger = Box<dyn Fn(&Frontier) -> Option<String> + Send + Sync>;
+
 /// A restore of one database in progress. Dropping it discards what was received.
 pub struct Restore {
     database: Arc<Database>,
     /// Server ids of this cluster.
     groups: BTreeSet<ServerId>,
+    find_stranger: FindStranger,
+    stranger: Option<String>,
     map: OriginMap,
     frames: Frames,
     /// End of the archived records that follow the backup, if there are any.
@@ -47,6 +52,8 @@ impl Restore {
         Self {
             database: Arc::clone(database),
             groups,
+            find_stranger: Box::new(|_| None),
+            stranger: None,
             map: OriginMap::default(),
             frames: Frames::default(),
             archived: Frontier::default(),
@@ -54,6 +61,20 @@ impl Restore {
             full: None,
             goal: None,
         }
+    }
+
+    /// Refuses a backup for which the function names a cluster.
+    #[must_use]
+    pub fn among(self, find_stranger: FindStranger) -> Self {
+        Self {
+            find_stranger,
+            ..self
+        }
+    }
+
+    /// Returns the cluster because of which the backup was refused.
+    pub fn stranger(&self) -> Option<&str> {
+        self.stranger.as_deref()
     }
 
     /// Consumes the next bytes of the backup. They need not end at a frame boundary. `before_switch` runs just
@@ -154,6 +175,10 @@ impl Restore {
         let mut ids = saved.rows().map(|(origin, _)| origin.server_id);
         if let Some(id) = ids.find(|id| *id != ServerId::NONE && self.groups.contains(id)) {
             return Err(BackupError::ServerId(id));
+        }
+        self.stranger = (self.find_stranger)(&saved);
+        if self.stranger.is_some() {
+            return Err(BackupError::InUse(self.database.number));
         }
         let origins: Vec<Origin> = history.origins.iter().map(|(_, origin)| origin).collect();
         // `goal` is a version vector, so the archived origins need indexes before any frame announces them.

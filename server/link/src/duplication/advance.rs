@@ -188,6 +188,7 @@ impl Catalog {
                 .then_some((Phase::Prepare, partner)),
             (Phase::Prepare, _) => {
                 let mirror = self.check_start(one).ok()?;
+                self.check_merge(one, facts).ok()?;
                 Some((Phase::Copy, Some(mirror.definition.id)))
             }
             (_, None) => Some((Phase::Prepare, partner)),
@@ -244,6 +245,10 @@ impl Catalog {
             database.members = promised.reduce(|all, one| &all & &one).unwrap_or_default();
             let before = || self.node((&self.name, *number))?.masters.as_ref();
             database.masters = facts.masters_of(*number).or_else(before).cloned();
+            database.has_had_keys = facts.own.get(number).is_some_and(|it| it.has_keys)
+                || self
+                    .node((&self.name, *number))
+                    .is_some_and(|it| it.has_had_keys);
             database.appointment = self.appointments.get(number).cloned();
             database.interruption = self.interruption(*number, facts);
             database.closed_at = self.closed_at(*number, facts);
@@ -264,6 +269,10 @@ impl Catalog {
             incarnations: facts
                 .origins_of(&facts.groups)
                 .map(|origin| origin.incarnation)
+                .collect(),
+            received: (facts.own.values().flat_map(|it| it.applied.rows()))
+                .filter(|(origin, _)| !facts.groups.contains(&origin.server_id))
+                .map(|(origin, _)| origin.incarnation)
                 .collect(),
             pace: facts.pace,
             obstacle,

@@ -15,11 +15,13 @@
 //!
 //! The writes of a detached copy thus never reach the original, and unrelated data sets, which both have writes, never
 //! mix. The side starts by clearing `had_data`, which all releases understand.
+//!
+//! With `MERGE`, only a side whose surplus has a flush holds back, because that would empty the other side too.
 
 use super::catalog::Catalog;
-use super::facts::{Facts, Holdings, Surplus};
+use super::facts::{Comparison, Facts, Holdings, Surplus, applied};
 use super::summary::{Definition, Edge};
-use super::topology::{far_end, would_mix};
+use super::topology::{both_have_data, far_end, would_mix};
 use crate::backup::BackupError;
 use crate::reservations::Frontier;
 use std::collections::BTreeSet;
@@ -33,20 +35,29 @@ use tandem_store::log::{Class, LogReader};
 /// Largest amount of log that one comparison reads.
 const READ_BYTES_MAX: u64 = 256 << 20;
 
-/// Classifies the records of a database that are beyond a frontier. Blocks.
-pub fn surplus(database: &Database, there: &Frontier) -> Surplus {
-    match read_surplus(database, there) {
+/// Classifies the records of a database that are beyond a frontier, for the duplication with these ids. Blocks.
+pub fn compare(database: Option<&Database>, there: &Frontier, ids: (u64, u64)) -> Comparison {
+    let read = database.map_or(Ok(Some(Surplus::Nothing)), |it| read_surplus(it, there));
+    let is_empty = database.is_none_or(|it| it.cells.reported_counts().keys == 0);
+    let (surplus, is_flushed) = match read {
+        Ok(Some(Surplus::Nothing)) => (Surplus::Nothing, false),
+        Ok(Some(Surplus::Writes)) if !is_empty => (Surplus::Writes, false),
         // A very large flush is logged as removals of keys.
-        Ok(Surplus::Writes) if database.cells.reported_counts().keys == 0 => Surplus::Unsafe,
-        Ok(surplus) => surplus,
-        Err(_) => Surplus::Unsafe,
+        Ok(Some(_)) => (Surplus::Unsafe, true),
+        Ok(None) | Err(_) => (Surplus::Unsafe, is_empty),
+    };
+    Comparison {
+        ids,
+        surplus,
+        is_flushed,
     }
 }
 
-fn read_surplus(database: &Database, there: &Frontier) -> Result<Surplus, BackupError> {
+/// Returns `Unsafe` for a flush, and `None` if the log does not tell.
+fn read_surplus(database: &Database, there: &Frontier) -> Result<Option<Surplus>, BackupError> {
     let here = Frontier::of(database);
     if there.lacks(&here) == 0 {
-        return Ok(Surplus::Nothing);
+        return Ok(Some(Surplus::Nothing));
     }
     database.flush_all()?;
     let limit = database.log.written();
@@ -54,7 +65,7 @@ fn read_surplus(database: &Database, there: &Frontier) -> Result<Surplus, Backup
     let mut held = there.vector(&origins);
     let start = database.needed_from(&held);
     let Some(start) = start.filter(|it| limit.bytes_since(*it) <= READ_BYTES_MAX) else {
-        return Ok(Surplus::Unsafe);
+        return Ok(None);
     };
     let mut reader = LogReader::open(Arc::clone(&database.log), start)?;
     let mut surplus = Surplus::Nothing;
@@ -68,37 +79,35 @@ fn read_surplus(database: &Database, there: &Frontier) -> Result<Surplus, Backup
             continue;
         }
         if sequence != held.high(origin) + 1 {
-            return Ok(Surplus::Unsafe);
+            return Ok(None);
         }
         held.raise(origin, sequence);
         let mut effects = EffectReader::new(effects);
         while let Some(effect) = effects.next_effect()? {
             match effect {
-                Effect::Flush { .. } => return Ok(Surplus::Unsafe),
+                Effect::Flush { .. } => return Ok(Some(Surplus::Unsafe)),
                 Effect::Expire { .. } => {}
                 _ => surplus = Surplus::Writes,
             }
         }
     }
     let has_read_all = Frontier::new(&held, &origins).lacks(&here) == 0;
-    Ok(if has_read_all {
-        surplus
-    } else {
-        Surplus::Unsafe
-    })
+    Ok(has_read_all.then_some(surplus))
 }
 
-/// Returns the surplus that a side has reported for the duplication with these ids.
-fn reported(holdings: &Holdings, database: StoredDatabase, ids: (u64, u64)) -> Option<Surplus> {
+/// Returns the comparison that a side has reported for the duplication with these ids.
+fn reported(holdings: &Holdings, database: StoredDatabase, ids: (u64, u64)) -> Option<Comparison> {
     let mut all = holdings.get(&database)?.comparisons.iter();
-    all.find(|one| one.ids == ids).map(|one| one.surplus)
+    all.find(|one| one.ids == ids).copied()
 }
 
 impl Catalog {
     /// Returns the duplications that wait because both sides have data, each with its id here and there.
     pub fn awaiting_comparison(&self) -> Vec<((u64, u64), &Terms)> {
         let waiting = self.active().filter_map(|one| {
-            let mirror = self.obstructed_mirror(one)?;
+            let mirror = self
+                .obstructed_mirror(one)
+                .or_else(|| self.merging_mirror(one))?;
             Some(((one.id, mirror.definition.id), &one.terms))
         });
         waiting.collect()
@@ -111,6 +120,48 @@ impl Catalog {
         }
         let mirror = self.mirror(&self.name, &one.terms)?;
         would_mix(&self.edge(one), mirror).then_some(mirror)
+    }
+
+    /// Returns the other side of a duplication with `MERGE`, until both sides have started.
+    fn merging_mirror(&self, one: &Definition) -> Option<&Edge> {
+        let mirror = self.mirror(&self.name, &one.terms)?;
+        let merges = one.terms.merges || mirror.definition.terms.merges;
+        let is_waiting = self.phase(one.id) == Phase::Prepare || mirror.partner != Some(one.id);
+        (merges && is_waiting).then_some(mirror)
+    }
+
+    /// Refuses a merge that would repeat a flush of this side in the other cluster. Nothing flows until both sides have
+    /// started, so each side checks its own log.
+    pub(super) fn check_merge(&self, one: &Definition, facts: &Facts) -> Result<(), String> {
+        let terms = &one.terms;
+        let (database, remote) = (terms.database, &terms.remote);
+        let is_merge = |mirror: &&Edge| {
+            // The other side may have started already.
+            let mut unstarted = Edge::clone(mirror);
+            unstarted.partner = mirror.partner.filter(|it| *it != one.id);
+            terms.direction != Direction::In && both_have_data(&self.edge(one), &unstarted)
+        };
+        let Some(mirror) = self.merging_mirror(one).filter(is_merge) else {
+            return Ok(());
+        };
+        let comparing = || format!("comparing the data with that of {remote}");
+        let there = facts.remotes.get(remote).ok_or_else(comparing)?;
+        let theirs = facts.known(there, terms.target).ok_or_else(comparing)?;
+        // A flush removes only the records that it has observed.
+        let has_keys = there.get(&terms.target).is_some_and(|it| it.has_keys);
+        if !has_keys || !applied(&facts.own, database).shares_origin_with(theirs) {
+            return Ok(());
+        }
+        let own = reported(&facts.own, database, (one.id, mirror.definition.id));
+        // If both were flushed, the keys that they shared are gone on both sides.
+        let theirs = reported(there, terms.target, (mirror.definition.id, one.id));
+        if own.ok_or_else(comparing)?.is_flushed && !theirs.is_some_and(|it| it.is_flushed) {
+            return Err(format!(
+                "database {database} was emptied here while it was detached, and a merge would delete those keys in \
+                 {remote} too; start this cluster with empty data directories, or flush the database in {remote}"
+            ));
+        }
+        Ok(())
     }
 
     /// Clears `had_data` of the new duplications whose database is a copy of the other side. Partitions start together or
@@ -171,7 +222,7 @@ impl Catalog {
             Direction::Both => one.initial_writer.as_deref(),
         };
         let is_written_there = writer == Some(&terms.remote);
-        match (own, theirs) {
+        match (own.map(|it| it.surplus), theirs.map(|it| it.surplus)) {
             (Some(Surplus::Nothing), Some(Surplus::Nothing)) => true,
             (Some(Surplus::Nothing), Some(Surplus::Writes)) => has_kept || is_written_there,
             (Some(Surplus::Nothing), _) => has_kept && (is_written_there || !was_here),

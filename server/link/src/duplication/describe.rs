@@ -73,6 +73,7 @@ impl Catalog {
                 },
                 reason: self
                     .reason(one)
+                    .or_else(|| self.check_merge(one, facts).err())
                     .or_else(|| self.outage(one, facts))
                     .or_else(|| self.surplus(one, facts))
                     .unwrap_or_default(),

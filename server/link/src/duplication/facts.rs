@@ -29,6 +29,9 @@ pub struct Comparison {
     pub ids: (u64, u64),
     /// The records that only this database has.
     pub surplus: Surplus,
+    /// Whether those records are known to have emptied it. Releases up to 0.3.0 do not say.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_flushed: bool,
 }
 
 /// The effect that the records which only one side has would have on the other side, from the least to the greatest.

@@ -3,6 +3,7 @@
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_merge::Origin;
 use tandem_proto::status::duplication::Terms;
 use tandem_proto::{ServerId, StoredDatabase};
 
@@ -33,6 +34,9 @@ pub struct Summary {
     /// Incarnations of its groups' origins, by which other clusters recognise its backups.
     #[serde(default, rename = "lives")]
     pub(super) incarnations: BTreeSet<u64>,
+    /// Incarnations of the other origins that it has records of, by which it recognises the backups of a lost cluster.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) received: BTreeSet<u64>,
     /// Rate limits for the data that it receives.
     #[serde(default)]
     pub pace: Pace,
@@ -51,6 +55,12 @@ impl Summary {
         edges.map(|edge| &edge.definition)
     }
 
+    /// Whether the cluster has records of an origin.
+    pub(super) fn knows(&self, origin: &Origin) -> bool {
+        self.incarnations.contains(&origin.incarnation)
+            || self.received.contains(&origin.incarnation)
+    }
+
     /// Returns the clusters that it has duplications with.
     pub(super) fn neighbours(&self) -> BTreeSet<&str> {
         let active = self.definitions().filter(|one| one.state != State::Removed);
@@ -61,6 +71,9 @@ impl Summary {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct DatabaseSummary {
     pub(super) edges: Vec<Edge>,
+    /// Whether it has had keys since its first duplication was added.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_had_keys: bool,
     /// Describes a duplication that is not streaming.
     pub(super) interruption: Option<String>,
     /// The groups that write to it, unless all groups of the cluster do.

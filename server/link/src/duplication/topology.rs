@@ -3,6 +3,7 @@
 use super::catalog::Catalog;
 use super::facts::Facts;
 use super::summary::{DatabaseSummary, Definition, Edge, State, Summary};
+use crate::reservations::Frontier;
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::status::duplication::{Direction, Terms};
 use tandem_proto::{ServerId, StoredDatabase};
@@ -16,9 +17,13 @@ pub(super) fn far_end(terms: &Terms) -> Node<'_> {
 
 /// Whether starting would merge two data sets although neither side has allowed that.
 pub(super) fn would_mix(one: &Edge, other: &Edge) -> bool {
+    both_have_data(one, other) && !one.definition.terms.merges && !other.definition.terms.merges
+}
+
+/// Whether two sides that have not started with each other both have data.
+pub(super) fn both_have_data(one: &Edge, other: &Edge) -> bool {
     let has_data = |edge: &Edge, mirror: &Edge| {
-        let had_data = edge.definition.had_data || edge.partner.is_some();
-        had_data && !edge.definition.terms.merges && !edge.has_started_with(mirror)
+        (edge.definition.had_data || edge.partner.is_some()) && !edge.has_started_with(mirror)
     };
     has_data(one, other) && has_data(other, one)
 }
@@ -141,6 +146,7 @@ impl Catalog {
         }
         let own = (self.name.as_str(), *database);
         self.check_histories(own)?;
+        self.check_numbers(definition, &mirror.definition)?;
         // An instance that did not wait for a new member could forget an origin whose records that member has yet to
         // deliver (rule 10).
         let connected = self.reach(own, |cluster, edge| self.is_agreed(cluster, edge));
@@ -204,6 +210,56 @@ impl Catalog {
                  duplications; choose another target database"
             )),
         }
+    }
+
+    /// Refuses two databases that have records of one master, but never from the same database of it. That happens if
+    /// one was restored from a backup of another database of the other side.
+    pub(super) fn check_numbers(
+        &self,
+        one: &Definition,
+        theirs: &Definition,
+    ) -> Result<(), String> {
+        let terms = &one.terms;
+        let numbers = |node| {
+            let relatives = self.reach(node, |_, edge| edge.partner.is_some());
+            let all = relatives.into_iter().chain([node]);
+            all.map(|it| it.1).collect::<BTreeSet<_>>()
+        };
+        if one.start.shares_origin_with(&theirs.start)
+            && numbers((&self.name, terms.database)).is_disjoint(&numbers(far_end(terms)))
+        {
+            return Err(format!(
+                "database {} here or database {} of {} was restored from a backup of another database of the other \
+                 side; duplicate it with that one, or use an unused database",
+                terms.database, terms.target, terms.remote
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns a cluster that a backup with these records must not reach through a database: the backup is unrelated to
+    /// it, and it has data of its own or is the source of this read-only copy.
+    pub fn stranger_to(&self, database: StoredDatabase, saved: &Frontier) -> Option<&str> {
+        let is_stranger = |one: &&Definition| {
+            let terms = &one.terms;
+            let Some(mirror) = self.mirror(&self.name, terms) else {
+                // It has yet to start, and then finds that this side has data.
+                return false;
+            };
+            let theirs = self.summaries.get(&terms.remote);
+            let is_related = saved.shares_origin_with(&mirror.definition.start)
+                || saved
+                    .rows()
+                    .any(|(origin, _)| theirs.is_some_and(|it| it.knows(&origin)));
+            let has_data = mirror.definition.had_data
+                || self.node(far_end(terms)).is_some_and(|it| it.has_had_keys);
+            let may_merge = terms.merges || mirror.definition.terms.merges;
+            !is_related && (terms.direction == Direction::In || (has_data && !may_merge))
+        };
+        let found = self.active_in(database).find(is_stranger);
+        found
+            .filter(|_| saved != Frontier::nothing())
+            .map(|it| it.terms.remote.as_str())
     }
 
     /// Whether a backup of database `saved` may be restored into a local database. Records must not move to an

@@ -106,6 +106,11 @@ impl Frontier {
         self.0.contains_key(origin)
     }
 
+    /// Whether both frontiers include records of some origin.
+    pub fn shares_origin_with(&self, other: &Self) -> bool {
+        self.0.keys().any(|origin| other.knows(origin))
+    }
+
     /// Whether a version vector has reached the frontier.
     pub fn is_reached_by(&self, origins: &Origins, vv: &VersionVector) -> bool {
         let high = |origin| origins.get(origin).map_or(0, |index| vv.high(index));

@@ -48,7 +48,11 @@ fn a_master_keeps_its_data_if_the_request_is_taken_back() {
     for is_merged in [false, true] {
         let (mut one, two) = waiting_for_copy();
         let port = one.port_text();
-        let [first, second] = if is_merged { ["127.0.0.1", &port] } else { ["NO", "ONE"] };
+        let [first, second] = if is_merged {
+            ["127.0.0.1", &port]
+        } else {
+            ["NO", "ONE"]
+        };
         two.client().ok(&["REPLICAOF", first, second]);
         two.client().ok(&["SET", "later", "1"]);
         one.begin();

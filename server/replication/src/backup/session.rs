@@ -183,6 +183,10 @@ impl Transfer {
                      matching duplication first"
                 );
                 let restore = Restore::new(database(instance, number)?, instance.meta().groups());
+                let catalog = instance.catalog.known();
+                let restore = restore.among(Box::new(move |saved| {
+                    Some(catalog.stranger_to(StoredDatabase(number), saved)?.into())
+                }));
                 (stay, restore.into())
             }
         };
@@ -195,7 +199,14 @@ impl Transfer {
             "this instance imports from Redis; end that with TANDEM IMPORT STOP"
         );
         stay.confirm_lasting(instance)?;
-        let restored = restore.push(piece, &|| instance.keep_data())?;
+        let restored = restore.push(piece, &|| instance.keep_data());
+        if let Some(remote) = restore.stranger() {
+            anyhow::bail!(
+                "database {number} is duplicated with {remote}, whose data is unrelated to this backup; restore a \
+                 backup of {remote}, or end the duplication first"
+            );
+        }
+        let restored = restored?;
         stay.confirm_lasting(instance)?;
         match restored {
             Restored::Partly => *self = Self::Restore(stay, restore),

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::Frontier;
-use tandem_link::duplication::{Comparison, Surplus, surplus};
+use tandem_link::duplication::{self, Comparison};
 use tandem_proto::StoredDatabase;
 use tokio::task::block_in_place;
 
@@ -44,9 +44,8 @@ fn compare(gateway: &Gateway) -> BTreeMap<StoredDatabase, Vec<Comparison>> {
         let there = report.get(&terms.target);
         let there = there.map_or(Frontier::nothing(), |it| &it.applied);
         let database = instance.store.get(terms.database);
-        let surplus = database.map_or(Surplus::Nothing, |it| surplus(it, there));
-        let comparisons = all.entry(terms.database).or_default();
-        comparisons.push(Comparison { ids, surplus });
+        let comparison = duplication::compare(database.map(|it| &**it), there, ids);
+        all.entry(terms.database).or_default().push(comparison);
     }
     all
 }

@@ -21,7 +21,9 @@ pub enum CommandError {
     #[error("ERR In double master mode, can not set other server as the peer-master")]
     OtherPeer,
     /// The voters would bring the discarded data back.
-    #[error("ERR a master in quorum mode cannot discard its data, which its voters keep; leave quorum mode first")]
+    #[error(
+        "ERR a master in quorum mode cannot discard its data, which its voters keep; leave quorum mode first"
+    )]
     DiscardInQuorum,
     /// Two peers have the same server id.
     #[error("ERR server id {0} is named twice; each group has an id of its own")]

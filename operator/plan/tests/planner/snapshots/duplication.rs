@@ -457,7 +457,10 @@ fn a_deleted_duplication_delivers_its_backlog_even_if_clients_keep_writing() {
 #[test]
 fn no_timeout_ends_a_removal_but_a_request_does() {
     let obstacles: [(fn(&mut World), &str); 3] = [
-        (|it| it.cluster().remotes[0].is_connected = false, "tj is not connected"),
+        (
+            |it| it.cluster().remotes[0].is_connected = false,
+            "tj is not connected",
+        ),
         (|it| it.database().phase = Phase::Paused, "it is paused"),
         (|it| it.database().reason = "no answer".into(), "no answer"),
     ];
@@ -467,7 +470,10 @@ fn no_timeout_ends_a_removal_but_a_request_does() {
             obstruct(&mut world);
             assert_eq!([world.after(2), world.after(1_000_000)], [NOTHING; 2]);
             let said = world.remote_reason();
-            assert!(said.contains(reason) && said.contains("abandon=tj"), "{said}");
+            assert!(
+                said.contains(reason) && said.contains("abandon=tj"),
+                "{said}"
+            );
 
             let (kind, text) = (RequestKind::Abandon, "sh".into());
             world.requests = vec![Request { kind, text }];

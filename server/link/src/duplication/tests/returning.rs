@@ -3,6 +3,7 @@
 use super::world::World;
 use super::{appoint, open_clusters, outcome, remove};
 use crate::duplication::Command;
+use crate::reservations::Frontier;
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::duplication::Phase;
 
@@ -173,4 +174,76 @@ fn a_cluster_that_is_restored_from_a_backup_reconnects_unless_it_has_taken_write
         let id = world.add_side(0, 1, Some("a"));
         assert_eq!(is_refused(&mut world, 0, id), has_written);
     }
+}
+
+#[test]
+fn a_merge_never_repeats_a_flush_in_the_other_cluster() {
+    for removed in [&[1][..], &[0, 1]] {
+        for flushed in [0, 1] {
+            let (mut world, ids) = connected(None);
+            for at in removed {
+                remove(&mut world, *at, ids[*at]);
+            }
+            world.settle();
+            world.flush(flushed);
+            world.write(1 - flushed);
+            let before = world.instances[1 - flushed].data.clone();
+            let ids = world.duplicate((0, 0), (1, 0), true);
+            assert_eq!(outcome(&mut world, flushed, ids[flushed]).0, Phase::Prepare);
+            let (catalog, facts) = (&world.instances[flushed].catalog, world.facts(flushed));
+            let refusal = catalog.check_merge(&catalog.definitions[&ids[flushed]], &facts);
+            assert!(refusal.unwrap_err().contains("was emptied here"));
+            assert_eq!(world.instances[1 - flushed].data, before);
+        }
+    }
+}
+
+#[test]
+fn only_a_related_backup_is_restored_into_a_database_that_is_duplicated_with_data() {
+    let mut other = World::new(&[&[7], &[8], &[9]]);
+    other.write(2);
+    let unrelated = &other.instances[2].data;
+    let stranger = |world: &World, at: usize, saved: &Frontier| {
+        let catalog = &world.instances[at].catalog;
+        catalog
+            .stranger_to(StoredDatabase(0), saved)
+            .map(str::to_owned)
+    };
+    let mut world = World::new(&[&[1], &[2]]);
+    world.duplicate((0, 0), (1, 0), false);
+    world.settle();
+    assert_eq!(
+        stranger(&world, 0, unrelated),
+        None,
+        "it fills an empty pair"
+    );
+
+    world.write(0);
+    world.settle();
+    let backup = world.instances[0].data.clone();
+    world.rebuild(0, 4);
+    world.add_side(0, 1, None);
+    world.pass_catalog(1, 0);
+    assert_eq!(stranger(&world, 0, &backup), None);
+    assert_eq!(stranger(&world, 0, unrelated).as_deref(), Some("b"));
+}
+
+#[test]
+fn a_restored_database_is_not_connected_with_another_database_of_its_original() {
+    let mut world = World::new(&[&[1], &[2]]);
+    world.write(0);
+    world.instances[1].data = world.instances[0].data.clone();
+    world.duplicate((0, 0), (1, 0), false);
+    world.settle();
+    // The world has only one database, so the numbers are changed afterwards.
+    let mut catalog = world.instances[1].catalog.clone();
+    let mut own = catalog.definitions.values().next().unwrap().clone();
+    let mut mirror = catalog.mirror("b", &own.terms).unwrap().definition.clone();
+    assert_eq!(catalog.check_numbers(&own, &mirror), Ok(()));
+    catalog.summaries.clear();
+    (own.terms.target, mirror.terms.database) = (StoredDatabase(3), StoredDatabase(3));
+    let refusal = catalog.check_numbers(&own, &mirror).unwrap_err();
+    assert!(refusal.contains("backup of another database"), "{refusal}");
+    mirror.start = Frontier::default();
+    assert_eq!(catalog.check_numbers(&own, &mirror), Ok(()));
 }

@@ -170,7 +170,12 @@ impl World {
             let mut all = self.instances.iter();
             let other = all.find(|one| one.is_gateway() && NAMES[one.cluster] == terms.remote)?;
             let surplus = own.surplus(&other.data);
-            Some(Comparison { ids, surplus })
+            let is_flushed = surplus == Surplus::Unsafe;
+            Some(Comparison {
+                ids,
+                surplus,
+                is_flushed,
+            })
         };
         let waiting = own.catalog.awaiting_comparison().into_iter();
         let holding = Holding {
