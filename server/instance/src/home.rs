@@ -52,17 +52,24 @@ impl Home {
     }
 }
 
+/// Identifies the files of a data directory by its lock file, which is never replaced. A copy of them has another
+/// identity, wherever it is put. A copy of the whole file system does not.
+pub(crate) fn identify_files(directory: &Path) -> Option<String> {
+    identify(&directory.join("LOCK"))
+}
+
 fn describe(directory: &Path) -> Option<String> {
     let path = directory.canonicalize().ok()?;
+    Some(format!("{} {}", path.display(), identify(&path)?))
+}
+
+/// Returns the inode of a file, and the time of its creation.
+fn identify(path: &Path) -> Option<String> {
     let metadata = path.metadata().ok()?;
     // Some file systems do not store it.
     let created = metadata.created().unwrap_or(UNIX_EPOCH);
     let created_ns = created.duration_since(UNIX_EPOCH).ok()?.as_nanos();
-    Some(format!(
-        "{} {} {created_ns}",
-        path.display(),
-        metadata.ino()
-    ))
+    Some(format!("{} {created_ns}", metadata.ino()))
 }
 
 #[cfg(test)]

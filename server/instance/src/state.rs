@@ -120,7 +120,8 @@ impl Instance {
         machine: Machine,
         directory: &Path,
     ) -> io::Result<Arc<Self>> {
-        let standing = StandingFile::new(Arc::clone(&machine.disk), directory);
+        let standing = StandingFile::new(Arc::clone(&machine.disk), directory)
+            .among(super::home::identify_files(directory));
         let file = MetaFile::new(machine.disk, directory);
         super::deployment::enter(&file)?;
         let mut meta = if let Some(meta) = file.load()? {

@@ -30,10 +30,13 @@ pub struct Standing {
     /// are then from Async mode: a later leader may lack them, and has to merge them.
     #[serde(default)]
     pub(super) is_founding: bool,
-    /// Whether a restart of the machine may have lost records that the instance has acknowledged.
+    /// Whether a restart of the machine, or a return to a copy of the files, may have lost records that the instance has acknowledged.
     pub is_doubtful: bool,
     /// Boot id of the machine, while acknowledged records may be only in its page cache.
     pub(super) unsynced_boot: Option<String>,
+    /// Identifies the files in which this was stored. A copy of them has another identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) files: Option<String>,
     /// On the leader: its voters, with which it resumes after a restart.
     pub(super) voters: Option<Voters>,
     /// The latest charter that the instance knows. Earlier releases drop it when they write the file.
@@ -119,6 +122,8 @@ impl Standing {
 pub struct StandingFile {
     disk: Arc<dyn Disk>,
     paths: [PathBuf; 2],
+    /// See [`Standing::files`].
+    files: Option<String>,
 }
 
 impl std::fmt::Debug for StandingFile {
@@ -131,7 +136,14 @@ impl StandingFile {
     /// Locates the file of a data directory. It is created by the first promise.
     pub fn new(disk: Arc<dyn Disk>, directory: &Path) -> Self {
         let paths = ["quorum.json", "quorum-copy.json"].map(|name| directory.join(name));
-        Self { disk, paths }
+        let files = None;
+        Self { disk, paths, files }
+    }
+
+    /// Sets the identity of the files of the data directory, which must differ in a copy of them.
+    #[must_use]
+    pub fn among(self, files: Option<String>) -> Self {
+        Self { files, ..self }
     }
 
     /// Reads the first intact copy. Returns `None` if neither exists, and `InvalidData` if none is intact.
@@ -161,11 +173,16 @@ impl StandingFile {
     }
 
     pub(super) fn load(&self) -> io::Result<Standing> {
-        Ok(self.read()?.unwrap_or_default())
+        let mut standing = self.read()?.unwrap_or_default();
+        // A copy may be older than the last acknowledgement of this voter, and only the others could tell.
+        let stored = standing.files.take();
+        let is_copy = stored.is_some() && self.files.is_some() && stored != self.files;
+        standing.is_doubtful |= is_copy && standing.is_member;
+        Ok(standing)
     }
 
     pub(super) fn store(&self, standing: &Standing) -> io::Result<()> {
-        let bytes = checked_json::encode(standing)?;
+        let bytes = checked_json::encode(&self.stamped(standing))?;
         self.paths
             .iter()
             .try_for_each(|path| self.disk.replace(path, &bytes))
@@ -173,7 +190,15 @@ impl StandingFile {
 
     /// Rewrites each copy that is missing, damaged or different from `standing`.
     pub(super) fn mend(&self, standing: &Standing) -> io::Result<()> {
+        let standing = &self.stamped(standing);
         let mend = |path: &PathBuf| checked_json::mend(&*self.disk, path, standing).map(drop);
         self.paths.iter().try_for_each(mend)
+    }
+
+    fn stamped(&self, standing: &Standing) -> Standing {
+        Standing {
+            files: self.files.clone(),
+            ..standing.clone()
+        }
     }
 }

@@ -210,3 +210,23 @@ fn a_group_that_only_changes_its_ports_keeps_its_peers() {
     other.client().ok(&["SET", "later", "1"]);
     sites[primary].client().wait_for_value("later", "1");
 }
+
+#[test]
+fn an_older_copy_of_a_voter_does_not_outvote_the_only_one_with_a_write() {
+    let mut sites = start(prepare::<3>());
+    let older = tempfile::tempdir().unwrap();
+    sites[2].end();
+    copy_directory(&sites[2].directory(), older.path());
+    sites[2].begin();
+    sites[1].end();
+    sites[0].client().ok(&["SET", "acknowledged", "1"]);
+    wipe(&mut sites[2]);
+    sites[0].end();
+    copy_directory(older.path(), &sites[2].directory());
+    sites[1..].iter_mut().for_each(Site::begin);
+    await_obstacle(&sites[2], "lost");
+
+    sites[0].begin();
+    let primary = await_group(&sites);
+    sites[primary].client().expect(&[("GET acknowledged", "1")]);
+}
