@@ -17,6 +17,8 @@ pub(crate) struct Surplus {
     pub(crate) primaries_max: Option<i32>,
     /// Scheduled successors, and instances that a scale-down has not removed yet.
     pub(crate) instances: Vec<InstanceName>,
+    /// Whether the claim of a pod is being deleted, so that an eviction would lose its volume.
+    pub(crate) has_deleted_claim: bool,
 }
 
 impl Surplus {
@@ -31,7 +33,8 @@ impl Surplus {
 }
 
 /// Builds one budget per role. A primary may be evicted only after a switchover has changed its label. If a group has
-/// no replica to switch to, one primary may be evicted while the others serve, unless that could be a voter.
+/// no replica to switch to, one primary may be evicted while the others serve, unless that could be a voter, or lose
+/// a volume.
 ///
 /// As many replicas may be evicted as there are groups: two can share a node, and an evicted one may be unschedulable
 /// elsewhere. In quorum mode those could be the majority of one group, so each group has its own budget.
@@ -46,11 +49,13 @@ pub(super) fn budgets(desired: &Desired, surplus: &Surplus) -> Vec<PodDisruption
             .iter()
             .map(|group| surplus.replicas_of(group) + 1)
             .sum();
-        return vec![budget(desired, None, None, instances - 1)];
+        let evictions = i32::from(!surplus.has_deleted_claim);
+        return vec![budget(desired, None, None, instances - evictions)];
     }
     let has_no_replica = groups.iter().any(|group| group.replicas == 0);
     let has_quorum = groups.iter().any(GroupSpec::needs_majority);
-    let primaries = groups.len() as i32 - i32::from(has_no_replica && !has_quorum);
+    let may_evict = has_no_replica && !has_quorum && !surplus.has_deleted_claim;
+    let primaries = groups.len() as i32 - i32::from(may_evict);
     let primaries = surplus.primaries_max.unwrap_or(primaries);
     let mut budgets = vec![budget(desired, Some(ROLE_PRIMARY), None, primaries)];
     let staying = groups.iter().filter(|group| {

@@ -77,6 +77,10 @@ impl RoleLabels {
             .is_some_and(|at| at.elapsed() < SETTLE_TIME);
         let is_raised = is_recent || has_extra_primary(own, &labelled);
         let mut pods = own.pods();
+        let has_deleted_claim = pods.iter().any(|(name, pod)| {
+            let claim = own.volume_of(name, pod);
+            claim.is_some_and(|it| it.metadata.deletion_timestamp.is_some())
+        });
         pods.retain(|name, pod| {
             // A successor can wait long for a node, and must not block drains meanwhile.
             let has_node = pod.spec.as_ref().is_some_and(|it| it.node_name.is_some());
@@ -87,6 +91,7 @@ impl RoleLabels {
         Surplus {
             primaries_max: is_raised.then(|| raised_minimum(own).max(labelled.len() as i32)),
             instances: pods.into_keys().collect(),
+            has_deleted_claim,
         }
     }
 

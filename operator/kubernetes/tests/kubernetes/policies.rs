@@ -6,6 +6,8 @@ use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::objects;
 use tandem_kubernetes::objects::children::{Child, Isolation, children};
 
+use super::operating::{resource, with_operator};
+use super::server::Server;
 use super::{desired, instance, pod_of, revision};
 
 fn pod_and_volume(desired: &Desired) -> [Value; 2] {
@@ -358,4 +360,29 @@ fn with_consolidation_any_one_pod_can_be_evicted() {
         "true"
     );
     assert!(!replaces_pods(&desired));
+}
+
+#[tokio::test]
+async fn no_budget_lets_a_primary_be_evicted_while_a_claim_is_being_deleted() {
+    for (pdb, name) in [
+        (json!({}), "dm-primary"),
+        (json!({"allowConsolidation": true}), "dm"),
+    ] {
+        let server = Server::new();
+        let spec = json!({"replicasPerMaster": 0, "pdb": pdb});
+        server.put("doublemasters", "dm", resource(&spec));
+        let keeps = |count: u32| {
+            move |it: &Server| {
+                let budget = it.get("poddisruptionbudgets", name).unwrap_or_default();
+                it.names("pods").len() == 2 && budget["spec"]["minAvailable"] == count
+            }
+        };
+        with_operator(&server, async |_| {
+            server.wait("one pod can be evicted", keeps(1)).await;
+            let deleted = json!({"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}});
+            server.change("persistentvolumeclaims", "data-dm-a-0", &deleted);
+            server.wait("no pod can be evicted", keeps(2)).await;
+        })
+        .await;
+    }
 }
