@@ -1,6 +1,7 @@
 //! Users and their permissions, and the delay after failed logins.
 
 pub mod account;
+mod confirmed;
 pub mod denials;
 pub mod failed_logins;
 pub(crate) mod hashes;

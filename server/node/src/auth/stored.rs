@@ -70,6 +70,20 @@ impl StoredUsers {
         self.changes.back().map(|change| change.lsn)
     }
 
+    /// Puts the part of each recovered user into effect that `restrict` returns. The rest waits for the commit.
+    pub(super) fn recover(&mut self, restrict: impl Fn(&Arc<Account>) -> Option<Arc<Account>>) {
+        self.changes.retain(|change| {
+            let Some(account) = &change.account else {
+                return true;
+            };
+            let kept = restrict(account);
+            let is_whole = kept.as_ref().is_some_and(|it| Arc::ptr_eq(it, account));
+            self.committed
+                .extend(kept.map(|it| (change.name.clone(), it)));
+            !is_whole
+        });
+    }
+
     /// Puts the changes up to an LSN into effect.
     pub(super) fn commit(&mut self, lsn: Lsn) {
         while let Some(change) = self.changes.pop_front_if(|change| change.lsn <= lsn) {

@@ -9,6 +9,7 @@
 //! Sessions keep their [`Account`], and look it up again when the generation has changed.
 
 use super::account::{Account, UserSource};
+use super::confirmed::Confirmed;
 use super::denials::Denials;
 use super::hashes::{self, KEYS};
 use super::stored::{Accounts, StoredUsers};
@@ -91,6 +92,8 @@ pub struct Users {
     table: RwLock<UserTable>,
     /// Incremented after every change of the table.
     generation: AtomicU64,
+    /// The generation whose committed users are on disk.
+    confirmed_generation: AtomicU64,
     /// Whether a change of the stored users waits for a majority.
     is_changing: AtomicBool,
     /// Whether the latest write of a stored user differs from its merged version.
@@ -250,12 +253,35 @@ impl Users {
         self.load_locked(instance, &mut locked)
     }
 
-    /// Like [`Self::load_stored`], at the start. The commit point is unknown then, and the voters may need a stored user
-    /// to reach each other, so all users take effect.
+    /// Like [`Self::load_stored`], at the start. A voter does not know the commit point then, so only the permissions that it
+    /// has seen [committed](super::confirmed) take effect.
     pub(crate) fn load_recovered(&self, instance: &Instance) -> Result<(), StoreError> {
         self.load_stored(instance)?;
-        self.update(|table| table.stored.commit(Lsn::MAX));
+        let confirmed = Confirmed::load(instance);
+        self.update(|table| match confirmed {
+            Some(confirmed) => table.stored.recover(|it| confirmed.restrict(it)),
+            None => table.stored.commit(Lsn::MAX),
+        });
+        self.store_confirmed(instance);
         Ok(())
+    }
+
+    /// Stores the committed users of a voter, if they may have changed.
+    fn store_confirmed(&self, instance: &Instance) {
+        self.apply_committed(instance);
+        let generation = self.generation();
+        let is_voter = instance.quorum.is_member() || instance.has_listed_voters();
+        if !is_voter || self.confirmed_generation.load(Ordering::Relaxed) == generation {
+            return;
+        }
+        let confirmed = Confirmed::of(&self.table.read().stored.committed);
+        match confirmed.store(instance) {
+            Ok(()) => self
+                .confirmed_generation
+                .store(generation, Ordering::Relaxed),
+            // Failures of the disk are reported elsewhere.
+            Err(error) => tracing::debug!(%error, "failed to store the committed users"),
+        }
     }
 
     /// Like [`Self::load_stored`], for a caller that has locked both hashes of users.
@@ -365,6 +391,7 @@ impl Users {
         let stored = self
             .load_stored(instance)
             .map_err(|error| error.to_string());
+        self.store_confirmed(instance);
         let error = file.and(stored).err();
         let mut problem = self.problem.lock();
         if error.is_some() && error != *problem {

@@ -111,3 +111,37 @@ fn a_replica_and_its_sentinel_port_wait_for_the_commit_of_a_user() {
     assert_eq!(waiting.next_line(), "OK");
     assert_eq!(asking(sentinel, "AUTH app word").next_line(), "OK");
 }
+
+#[test]
+fn a_restarted_voter_accepts_only_what_it_has_seen_committed() {
+    let [mut primary, mut second, mut third] = group(&[]);
+    let mut admin = primary.client();
+    admin.expect(&[("ACL SETUSER app on >old >revoked +echo", "OK")]);
+    until("the commit is stored", || {
+        let file = std::fs::read_to_string(primary.directory().join("committed-users.json"));
+        file.is_ok_and(|it| it.contains("app"))
+    });
+    let changes =
+        "MULTI\r\nACL SETUSER new on >word\r\nACL SETUSER app >fresh <revoked +time\r\nEXEC";
+    let _admin = send_alone(&primary, changes);
+    until("the primary has the user", || primary.knows_user("new"));
+    second.end();
+    third.end();
+    primary.restart();
+
+    for line in ["AUTH new word", "AUTH app fresh", "AUTH app revoked"] {
+        assert_ne!(primary.client().line(line), "OK", "{line}");
+    }
+    let mut app = primary.client();
+    app.expect(&[("AUTH app old", "OK"), ("ECHO still", "still")]);
+    app.fails_with(&["TIME"], "NOPERM");
+    second.begin();
+    third.begin();
+    await_login(&second, "AUTH app old");
+    until("the changes are committed or discarded", || {
+        !primary
+            .client()
+            .line("AUTH new word")
+            .contains("MASTERDOWN")
+    });
+}
