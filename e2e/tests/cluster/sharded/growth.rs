@@ -2,7 +2,6 @@
 
 use anyhow::ensure;
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
-use k8s_openapi::api::events::v1::Event;
 use kube::ResourceExt as _;
 use serde_json::json;
 use tandem_api::condition::rfc3339;

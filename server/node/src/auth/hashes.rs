@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use tandem_acl::{DefaultChannels, User};
+use tandem_merge::stamp::ms_of;
 use tandem_merge::{Draft, Kind, Stamp};
 
 pub(crate) const USERS: &[u8] = b"users";
@@ -105,21 +106,24 @@ pub(crate) fn delete(draft: &mut Draft<'_>, name: &[u8]) -> bool {
         ids: first_ids(ids),
     };
     let deletion = serde_json::to_vec(&deletion).expect("a deletion has only numbers");
-    forget_deletions(draft);
     draft.put(DELETED, Kind::Hash, name, &deletion);
     draft.remove(USERS, Kind::Hash, name)
 }
 
-fn forget_deletions(draft: &mut Draft<'_>) {
-    if draft.element_count(DELETED, Kind::Hash) < DELETIONS_MAX {
-        return;
-    }
+/// Whether it is time to [forget](forget_deletions) deleted names.
+pub(super) fn has_many_deletions(draft: &Draft<'_>) -> bool {
+    draft.element_count(DELETED, Kind::Hash) >= DELETIONS_MAX
+}
+
+/// Forgets the oldest deleted names, as far as they are from before a time in Unix milliseconds.
+pub(super) fn forget_deletions(draft: &mut Draft<'_>, before_ms: u64) {
     let mut all: Vec<_> = draft
         .elements(DELETED, Kind::Hash)
         .map(|(name, value)| (Reverse(Deletion::decode(&value).time), name.to_vec()))
         .collect();
     all.sort_unstable();
-    for (_, name) in all.iter().skip(DELETIONS_KEPT) {
+    let oldest = all.iter().skip(DELETIONS_KEPT);
+    for (_, name) in oldest.filter(|(time, _)| ms_of(time.0) < before_ms) {
         if read(draft, name).is_none() {
             draft.remove(USERS, Kind::Hash, name);
         }

@@ -19,10 +19,16 @@ use std::sync::{Arc, OnceLock};
 use tandem_acl::{DEFAULT_USER, User};
 use tandem_config::{Config, LIMITED_USER, acl_file};
 use tandem_instance::Instance;
+use tandem_instance::base::machine::now;
 use tandem_link::backup::SavedUsers;
+use tandem_link::freshness::CURRENT_MS;
 use tandem_lock::{Mutex, RwLock, order};
 use tandem_proto::Refusal;
+use tandem_proto::status::sites::GroupLag;
 use tandem_store::{Locked, Lsn, SYSTEM, StoreError};
+
+/// Time for which all other masters have to be current before a deletion counts as delivered.
+const DELIVERY_MS: u64 = 60_000;
 
 fn accounts(users: &BTreeMap<String, User>) -> Accounts {
     let account = |name: &str, user: &User| Account::new(name, user.clone(), UserSource::File);
@@ -98,6 +104,10 @@ pub struct Users {
     is_changing: AtomicBool,
     /// Whether the latest write of a stored user differs from its merged version.
     has_unmerged: AtomicBool,
+    /// Whether the oldest deleted names should be forgotten.
+    has_many_deletions: AtomicBool,
+    /// Uptime at which another master was last absent or behind.
+    absence_ms: AtomicU64,
     on_change: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// Content of `aclfile` that is in effect. Locked while the file is loaded.
     loaded: Mutex<Vec<u8>, order::UsersFile>,
@@ -305,6 +315,8 @@ impl Users {
             let merged = hashes::read_all(&draft);
             let has_unmerged = !hashes::unmerged(&draft, &merged).is_empty();
             self.has_unmerged.store(has_unmerged, Ordering::Relaxed);
+            let has_many = hashes::has_many_deletions(&draft);
+            self.has_many_deletions.store(has_many, Ordering::Relaxed);
             for (name, value) in merged {
                 let name = String::from_utf8_lossy(&name).into_owned();
                 let known = table.stored.latest.get(&name);
@@ -326,14 +338,38 @@ impl Users {
         Ok(())
     }
 
-    /// Stores the result of concurrent edits, because release 0.1.0 reads only the latest write. For masters only.
+    /// Returns the time in Unix milliseconds before which all masters have the deletions of users, or `None` while one
+    /// may still bring an edit that only its deletion would hide.
+    fn delivered_before_ms(&self, instance: &Instance) -> Option<u64> {
+        let (lags, now) = (instance.group_lags(), now());
+        let is_absent = |it: &GroupLag| it.lag_ms.is_none_or(|lag_ms| lag_ms > CURRENT_MS);
+        if instance.meta().expects_late_writes || lags.iter().any(is_absent) {
+            self.absence_ms.store(now.uptime_ms, Ordering::Relaxed);
+            return None;
+        }
+        if lags.is_empty() {
+            return Some(u64::MAX);
+        }
+        let is_settled = now.since(self.absence_ms.load(Ordering::Relaxed)) >= DELIVERY_MS;
+        is_settled.then(|| now.wall_ms.saturating_sub(DELIVERY_MS))
+    }
+
+    /// Stores the result of concurrent edits, because release 0.1.0 reads only the latest write, and forgets old
+    /// deletions. For masters only, once per second.
     pub(crate) fn store_merged(&self, instance: &Instance) -> Result<(), StoreError> {
-        if !self.has_unmerged.load(Ordering::Relaxed) {
+        let delivered_ms = self.delivered_before_ms(instance);
+        let forgets = delivered_ms.filter(|_| self.has_many_deletions.load(Ordering::Relaxed));
+        if !self.has_unmerged.load(Ordering::Relaxed) && forgets.is_none() {
             return Ok(());
         }
         let system = instance.store.open_stored(SYSTEM)?;
         let mut locked = system.lock_keys(KEYS.into_iter(), instance.clock.now())?;
-        let ((), effects) = locked.draft(hashes::store_merged)?;
+        let ((), effects) = locked.draft(|draft| {
+            hashes::store_merged(draft);
+            if let Some(before_ms) = forgets {
+                hashes::forget_deletions(draft, before_ms);
+            }
+        })?;
         locked.commit(&effects)?;
         drop(locked);
         system.flush_all()?;

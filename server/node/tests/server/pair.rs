@@ -166,3 +166,27 @@ fn a_master_takes_over_the_bitmap_of_an_idle_peer() {
     converged(&one, &two);
     assert_eq!(one.client().call(&["GET", "k"]), bulk(&"@".repeat(500)));
 }
+
+#[test]
+#[ignore = "long"]
+fn a_master_that_has_missed_many_deletions_of_users_undoes_none() {
+    let (mut one, mut two) = pair(&["--return-timeout", "0"]);
+    one.client().ok(&["ACL", "SETUSER", "bob", "on", ">word"]);
+    until("both have the user", || two.knows_user("bob"));
+    two.end();
+    one.client().ok(&["ACL", "SETUSER", "bob", "+ping"]);
+    one.end();
+    two.begin();
+    let mut client = two.client();
+    client.expect(&[("ACL DELUSER bob", "1")]);
+    for number in 0..13_000 {
+        let name = format!("user-{number}");
+        client.ok(&["ACL", "SETUSER", &name]);
+        client.integer(&["ACL", "DELUSER", &name]);
+    }
+    one.begin();
+    one.client().ok(&["ACL", "SETUSER", "later"]);
+    until("the edit has arrived", || two.knows_user("later"));
+    assert!(!two.knows_user("bob"));
+    until("the deletion has arrived", || !one.knows_user("bob"));
+}

@@ -456,7 +456,8 @@ fn a_deleted_duplication_delivers_its_backlog_even_if_clients_keep_writing() {
 
 #[test]
 fn no_timeout_ends_a_removal_but_a_request_does() {
-    let obstacles: [(fn(&mut World), &str); 3] = [
+    type Change = fn(&mut World);
+    let obstacles: [(Change, &str); 3] = [
         (
             |it| it.cluster().remotes[0].is_connected = false,
             "tj is not connected",
