@@ -1078,13 +1078,13 @@ spec:
                 default:
                   enabled: true
                 description: |-
-                  NetworkPolicy that restricts the replication port to the pods of this resource, and the other ports to
-                  the peers that you name. `tandem local` listens on the loopback interface only.
+                  NetworkPolicies that admit the pods of this resource, the operator and the peers that you name.
+                  `tandem local` listens on the loopback interface only.
                 properties:
                   clients:
                     description: |-
-                      The peers that may connect, besides the operator and Tandem's pods in this namespace. Without this field,
-                      everyone may, even in a namespace that denies ingress. An empty list leaves the choice to your own policies.
+                      The peers that may connect, besides the operator and the pods of this resource. Without this field, the
+                      policies of the namespace decide. An empty list admits only what those name.
                     items:
                       properties:
                         ipBlock:
@@ -1149,7 +1149,7 @@ spec:
                     nullable: true
                     type: array
                   duplicationFrom:
-                    description: The peers that may reach the port for other clusters. Defaults to everyone; they need a certificate.
+                    description: The peers that may reach the port for other clusters. Without this field, the policies of the namespace decide.
                     items:
                       properties:
                         ipBlock:

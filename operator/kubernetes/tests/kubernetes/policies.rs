@@ -366,7 +366,7 @@ fn with_consolidation_any_one_pod_can_be_evicted() {
 async fn no_budget_lets_a_primary_be_evicted_while_a_claim_is_being_deleted() {
     for (pdb, name) in [
         (json!({}), "dm-primary"),
-        (json!({"allowConsolidation": true}), "dm"),
+        (json!({"allowConsolidation": true}), "dm-instances"),
     ] {
         let server = Server::new();
         let spec = json!({"replicasPerMaster": 0, "pdb": pdb});

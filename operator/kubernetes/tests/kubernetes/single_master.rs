@@ -184,8 +184,8 @@ async fn a_double_master_adopts_the_objects_that_were_handed_to_it() {
     for (plural, name, _) in &before {
         server.change(plural, name, &json!({ "metadata": handed }));
     }
-    let spec =
-        json!({"replicasPerMaster": 2, "sync": {"mode": "Quorum"}, "sentinel": {"enabled": true}});
+    let spec = json!({"replicasPerMaster": 2, "sync": {"mode": "Quorum"}, "sentinel": {"enabled": true},
+        "networkPolicy": {"clients": []}});
     server.put("doublemasters", "dm", resource(&spec));
     let has_grown = |it: &Server| {
         let owner = &it.get("pods", "dm-a-0").unwrap()["metadata"]["ownerReferences"][0];

@@ -267,7 +267,7 @@
     annotations:
       tandem.dev/kind: DoubleMaster
       tandem.dev/owner: 00000000-0000-0000-0000-000000000001
-      tandem.dev/written: 14bca2f2360dd701/1
+      tandem.dev/written: 1a989721211f96f7/1
     labels:
       app.kubernetes.io/instance: dm
       app.kubernetes.io/managed-by: tandem
@@ -283,7 +283,25 @@
       uid: 00000000-0000-0000-0000-000000000001
   spec:
     ingress:
-    - ports:
+    - from:
+      - namespaceSelector:
+          matchLabels:
+            kubernetes.io/metadata.name: ns
+        podSelector:
+          matchLabels:
+            tandem.dev/operator: "true"
+      - podSelector:
+          matchLabels:
+            app.kubernetes.io/name: tandem
+            tandem.dev/resource: dm
+      - podSelector:
+          matchLabels:
+            app.kubernetes.io/instance: dm
+            app.kubernetes.io/name: tandem-backup
+      - podSelector:
+          matchLabels:
+            tandem.dev/client-of: dm
+      ports:
       - port: redis
         protocol: TCP
       - port: metrics
