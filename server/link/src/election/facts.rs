@@ -97,6 +97,8 @@ pub struct Facts {
     /// Number of records in all databases, when none was last busy.
     pub(super) records: u64,
     pub(super) is_partitioned: bool,
+    /// Whether it has started from a copy of its files.
+    pub(super) is_copy: bool,
     pub(super) others: Vec<InstanceId>,
     pub(super) hearing: Arc<Hearing>,
     pub(super) omitted: Option<Rule>,
@@ -158,6 +160,7 @@ impl Facts {
             busy: Vec::new(),
             records: 0,
             is_partitioned: store.is_partitioned(),
+            is_copy: standing.is_copy,
             others,
             hearing: Arc::clone(&endpoint.hearing),
             omitted: RULES.into_iter().find(|rule| quorum.omits(*rule)),

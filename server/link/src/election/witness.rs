@@ -158,7 +158,8 @@ fn shortfall(boot: &Facts, milestone: &Milestone) -> Option<String> {
 
     // A voter discards records before it has caught up in a term, and never afterwards.
     let is_in_step = milestone.synced == milestone.promised;
-    let knows_of_loss = !ballot.is_complete || (ballot.is_doubtful && !milestone.is_durable);
+    let has_crashed = ballot.is_doubtful && !boot.is_copy;
+    let knows_of_loss = !ballot.is_complete || (has_crashed && !milestone.is_durable);
     if !is_in_step || knows_of_loss {
         return None;
     }

@@ -37,6 +37,9 @@ pub struct Standing {
     /// Identifies the files in which this was stored. A copy of them has another identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) files: Option<String>,
+    /// Whether this process has started from such a copy.
+    #[serde(skip)]
+    pub(crate) is_copy: bool,
     /// On the leader: its voters, with which it resumes after a restart.
     pub(super) voters: Option<Voters>,
     /// The latest charter that the instance knows. Earlier releases drop it when they write the file.
@@ -176,8 +179,8 @@ impl StandingFile {
         let mut standing = self.read()?.unwrap_or_default();
         // A copy may be older than the last acknowledgement of this voter, and only the others could tell.
         let stored = standing.files.take();
-        let is_copy = stored.is_some() && self.files.is_some() && stored != self.files;
-        standing.is_doubtful |= is_copy && standing.is_member;
+        standing.is_copy = stored.is_some() && self.files.is_some() && stored != self.files;
+        standing.is_doubtful |= standing.is_copy && standing.is_member;
         Ok(standing)
     }
 
@@ -198,6 +201,7 @@ impl StandingFile {
     fn stamped(&self, standing: &Standing) -> Standing {
         Standing {
             files: self.files.clone(),
+            is_copy: false,
             ..standing.clone()
         }
     }
