@@ -9,7 +9,7 @@ use tandem_e2e::story::{Instance, Story};
 
 use super::site::{Site, ask};
 use super::writer::{CLOSED, insist};
-use crate::stage::{TIMEOUT, succeeds, wait_for_value};
+use crate::stage::{TIMEOUT, fails, succeeds, wait_for_value};
 
 /// Removes the duplication of the standby, and waits until the writer knows.
 fn detach(writer: &Site, standby: &Site) -> Result<()> {
@@ -105,6 +105,43 @@ fn a_writer_that_is_restored_after_a_forced_switchover_becomes_the_standby() -> 
     ensure!(ask::<u32>(east.at(), "GET balance")? == 500 && east.at().keys()? == 1);
     east.refuses("INCR balance", CLOSED)?;
     west.run("INCR balance")
+}
+
+#[test]
+fn a_merge_waits_while_it_would_repeat_a_flush() -> Result<()> {
+    let _story = Story::begin();
+    let [east, west] = Site::two(&[])?;
+    east.run("SET kept 1")?;
+    east.duplicate(&west, "")?;
+    east.equals(&west)?;
+    detach(&east, &west)?;
+    west.run("FLUSHDB")?;
+    west.run("SET west 1")?;
+    west.run("DUP ADD 0 east MERGE")?;
+    west.wait_for_reason("was emptied here")?;
+    ensure!(ask::<Vec<String>>(east.at(), "KEYS *")? == ["kept"]);
+
+    east.run("FLUSHDB")?;
+    west.wait_for_log()?;
+    wait_for_value(east.at(), "west", "1")
+}
+
+#[test]
+fn an_unrelated_backup_is_not_restored_into_a_duplicated_database() -> Result<()> {
+    let _story = Story::begin();
+    let stranger = Site::start("north", 7, &[])?;
+    let store = stranger.master.directory().join("backups");
+    stranger.run("SET foreign 1")?;
+    succeeds(stranger.at(), &format!("backup {}", store.display()))?;
+    let [east, west] = Site::two(&[])?;
+    east.run("SET own 1")?;
+    east.add(&west, "FREEZED")?;
+    west.wait_for_reason("has paused")?;
+
+    let restore = format!("restore {}", store.display());
+    fails(west.at(), &restore, "unrelated to this backup")?;
+    ensure!(west.at().keys()? == 0);
+    Ok(())
 }
 
 /// Makes the primary the holder of its `rw-port`, and returns that port.
