@@ -38,7 +38,7 @@ pub struct Manifest {
 impl Manifest {
     /// Reads a file with a resource of one of `kinds`.
     pub fn read(path: &Path, kinds: &[&str]) -> Result<Self, Error> {
-        let bytes = std::fs::read(path).map_err(Error::read(path))?;
+        let bytes = tandem_config::read_small(path).map_err(Error::read(path))?;
         Self::parse(path, &bytes, kinds)
     }
 

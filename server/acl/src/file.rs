@@ -5,7 +5,10 @@ use crate::selector::{DefaultChannels, words};
 use crate::user::User;
 use std::collections::BTreeMap;
 
-/// Returns the users in a file by name, or an error for each invalid line. Empty lines and lines
+/// Number of errors at which the search for more ends.
+const ERRORS_MAX: usize = 20;
+
+/// Returns the users in a file by name, or the errors of the first invalid lines. Empty lines and lines
 /// that begin with `#` are skipped.
 pub fn parse_file(
     text: &[u8],
@@ -13,6 +16,9 @@ pub fn parse_file(
 ) -> Result<BTreeMap<String, User>, Vec<FileError>> {
     let (mut users, mut errors) = (BTreeMap::new(), Vec::new());
     for (text, line) in text.split(|byte| *byte == b'\n').zip(1..) {
+        if errors.len() == ERRORS_MAX {
+            break;
+        }
         let mut words = words(text);
         match (words.next(), words.next().map(str::from_utf8)) {
             (None | Some([b'#', ..]), _) => {}

@@ -150,6 +150,12 @@ pub enum ConfigError {
     /// There are several errors, which are shown on one line each.
     #[error("the configuration has {} errors:{}", .0.len(), listed(.0))]
     Several(Vec<Self>),
+    /// There are so many errors that the search has ended. The first ones are shown.
+    #[error(
+        "the configuration has at least {ERRORS_MAX} errors; check that this is the right file. The first are:{}",
+        listed(.0)
+    )]
+    Countless(Vec<Self>),
     /// Settings contradict each other.
     #[error("{}{problem}; {remedy}", at(origin))]
     Combination {
@@ -173,6 +179,9 @@ impl ConfigError {
         matches!(self, Self::Combination { problem, .. } if problem.contains(text))
     }
 }
+
+/// Number of errors at which the search for more ends.
+pub(crate) const ERRORS_MAX: usize = 100;
 
 fn listed(errors: &[ConfigError]) -> String {
     let line = |error: &ConfigError| match std::error::Error::source(error) {

@@ -1,6 +1,6 @@
 //! `include`: replaces the directive with the settings of the files that it names.
 
-use crate::error::ConfigError;
+use crate::error::{ConfigError, ERRORS_MAX};
 use crate::source::{self, Setting};
 use crate::text;
 use std::io;
@@ -8,6 +8,8 @@ use std::path::{Path, PathBuf};
 use tandem_proto::glob;
 
 pub(crate) const INCLUDE: &str = "include";
+/// Largest number of files that are included. One that is included twice counts twice.
+const FILES_MAX: usize = 1_000;
 
 /// Settings in the order in which they apply.
 #[derive(Debug, Default)]
@@ -16,6 +18,7 @@ pub(crate) struct Expansion {
     pub(crate) errors: Vec<ConfigError>,
     /// Files that are being read, outermost first.
     open: Vec<PathBuf>,
+    file_count: usize,
 }
 
 impl Expansion {
@@ -23,6 +26,9 @@ impl Expansion {
     pub(crate) fn push(&mut self, setting: Setting) {
         if setting.key != INCLUDE {
             return self.settings.push(setting);
+        }
+        if self.errors.len() >= ERRORS_MAX {
+            return;
         }
         let pattern = match (setting.check(), setting.values.as_slice()) {
             (Err(error), _) => return self.errors.push(error),
@@ -61,6 +67,13 @@ impl Expansion {
         let identity = path.canonicalize()?;
         if self.open.contains(&identity) {
             return Err(io::Error::other("the file includes itself"));
+        }
+        self.file_count += 1;
+        if self.file_count > FILES_MAX || self.settings.len() > text::LINES_MAX {
+            return Err(io::Error::other(format!(
+                "at most {FILES_MAX} files with {} settings can be included; name fewer",
+                text::LINES_MAX
+            )));
         }
         let text = text::read(path)?;
         self.open.push(identity);

@@ -62,6 +62,7 @@ pub use secret::{LinkSecrets, Secret, is_secret};
 pub use tandem_acl::password_hash;
 pub use tandem_proto::is_host;
 pub use tandem_proto::status::SERVER_ID_MAX;
+pub use text::read_small;
 pub use throttling::{Threshold, Throttling};
 pub use value::{LINK_PORT_OFFSET, PORT_MAX};
 

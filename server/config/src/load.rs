@@ -1,7 +1,7 @@
 //! Builds the configuration at start. Later settings replace earlier ones, and all errors are
 //! collected, so that one start names every line that has to change.
 
-use crate::error::{ConfigError, Origin};
+use crate::error::{ConfigError, ERRORS_MAX, Origin};
 use crate::ignored::{self, Treatment};
 use crate::include::{Expansion, INCLUDE};
 use crate::source::{self, Setting};
@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use tandem_acl::{DEFAULT_USER, User, is_user_name};
 
+/// Number of errors that are shown of a file that has countless ones.
+const ERRORS_SHOWN: usize = 10;
 const RENAME_COMMAND: &str = "rename-command";
 pub(crate) const USER: &str = "user";
 /// Keys that can be repeated, and that `CONFIG` neither shows nor sets.
@@ -110,6 +112,9 @@ impl Assembly {
         }
         self.errors = expansion.errors;
         for setting in expansion.settings {
+            if self.errors.len() >= ERRORS_MAX {
+                return;
+            }
             let key = format!("`{}`", setting.key);
             if let Err(error) = self.apply(setting, take) {
                 self.errors.push(error);
@@ -291,6 +296,10 @@ impl Assembly {
         for setting in std::mem::take(&mut self.users) {
             let defined = self.define_user(&setting);
             self.errors.extend(defined.err());
+        }
+        if self.errors.len() >= ERRORS_MAX {
+            self.errors.truncate(ERRORS_SHOWN);
+            return Err(ConfigError::Countless(self.errors));
         }
         if self.errors.len() > 1 {
             return Err(ConfigError::Several(self.errors));

@@ -1,11 +1,32 @@
 //! Decodes text files as editors save them. Non-ASCII bytes are preserved, so a comment can be in any encoding.
 
-use std::io;
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
+
+/// Size of the largest file with settings, users or secrets.
+const BYTES_MAX: u64 = 8 << 20;
+/// Largest number of lines in such a file.
+pub(crate) const LINES_MAX: usize = 100_000;
+
+/// Reads a file that a person has written. Fails quickly for a large one, such as a dump that was named by mistake.
+pub fn read_small(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    (File::open(path)?.take(BYTES_MAX + 1)).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > BYTES_MAX {
+        return Err(too_large(&format!("{} MiB", BYTES_MAX >> 20)));
+    }
+    Ok(bytes)
+}
+
+fn too_large(limit: &str) -> io::Error {
+    let text = format!("it has more than {limit}; check that this is the right file");
+    io::Error::new(io::ErrorKind::FileTooLarge, text)
+}
 
 /// Reads a file; see [`normalize`].
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
-    normalize(&std::fs::read(path)?)
+    normalize(&read_small(path)?)
 }
 
 /// Removes a byte order mark, converts UTF-16 to UTF-8, and converts CRLF and CR to LF.
@@ -30,6 +51,9 @@ pub(crate) fn normalize(bytes: &[u8]) -> io::Result<Vec<u8>> {
             (b'\r', _) => text.push(b'\n'),
             _ => text.push(*byte),
         }
+    }
+    if lines(&text).count() > LINES_MAX {
+        return Err(too_large(&format!("{LINES_MAX} lines")));
     }
     Ok(text)
 }

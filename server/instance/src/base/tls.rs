@@ -126,7 +126,7 @@ const PRIVATE_KEY_KEY: &str = "tls-key-file";
 const AUTHORITIES_KEY: &str = "tls-ca-cert-file";
 
 fn read(key: &'static str, path: &Path) -> Result<Vec<u8>, TlsError> {
-    std::fs::read(path).map_err(|source| TlsError::Read {
+    tandem_config::read_small(path).map_err(|source| TlsError::Read {
         key,
         path: path.to_owned(),
         source,

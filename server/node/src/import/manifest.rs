@@ -83,8 +83,8 @@ fn find_manifest(directory: &Path) -> anyhow::Result<PathBuf> {
 
 fn open_listed(path: &Path, open: Open<'_>) -> anyhow::Result<Vec<Part>> {
     let remedy = || format!("`{}` is unusable; copy its directory again", path.display());
-    let text =
-        std::fs::read(path).with_context(|| format!("failed to read `{}`", path.display()))?;
+    let text = tandem_config::read_small(path)
+        .with_context(|| format!("failed to read `{}`", path.display()))?;
     let manifest = Manifest::parse(&text).with_context(remedy)?;
     let directory = path.parent().unwrap_or(path);
     let name = path.file_name().unwrap_or_default().as_bytes();

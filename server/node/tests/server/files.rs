@@ -1,5 +1,7 @@
 //! Configuration files as users of Redis, its forks and Pika have them.
 
+mod mistaken;
+
 use super::support::{Site, bulk, free_port, until};
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
