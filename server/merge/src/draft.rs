@@ -251,6 +251,12 @@ impl<'o> Draft<'o> {
         self.origins.origin(self.own?)
     }
 
+    /// Asks for the object of each unchanged key again, because the last answer may have been an
+    /// [outline](Object::into_outline).
+    pub fn forget_lookups(&self) {
+        self.recent.set(None);
+    }
+
     fn base(&self, key: &[u8]) -> Option<&'o Object> {
         if self.flushed {
             return None;

@@ -52,8 +52,8 @@ pub use effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Number, Water
 pub use history::{Admission, History, Last, Refused};
 pub use object::{
     Bounds, MissingPages, NewPage, Object, Observed, PageCheck, PageId, Pages, PartEnd, Sought,
-    Subtree, Summary, Wanted, indexes, is_leaf, is_paged, is_unordered, merge_objects, name_hash,
-    score,
+    Subtree, Summary, Wanted, indexes, is_leaf, is_paged, is_unordered,
+    leaf_bytes_loaded_by_thread, merge_objects, name_hash, score,
 };
 pub use origin::{Dot, ORIGINS_MAX, Origin, OriginIndex, OriginSet, Origins};
 pub use patch::Patch;

@@ -12,6 +12,7 @@ mod expiry;
 pub(crate) mod fields;
 mod general;
 mod merge;
+mod outline;
 mod packed;
 mod part;
 mod prefetch;
@@ -29,7 +30,7 @@ mod writes;
 
 pub use crate::cell::counter::Entry;
 pub use crate::collection::order::{name_hash, score};
-pub use crate::collection::pages::{PageCheck, PageId, Pages};
+pub use crate::collection::pages::{PageCheck, PageId, Pages, leaf_bytes_loaded_by_thread};
 pub use crate::collection::rows::{MissingPages, Subtree};
 pub use disk::{NewPage, is_leaf, is_paged};
 pub use earlier::is_unordered;

@@ -8,6 +8,7 @@ mod guards;
 mod key;
 mod lanes;
 mod leaves;
+mod load;
 mod observe;
 mod read_ahead;
 mod replace;
@@ -20,6 +21,7 @@ mod write;
 pub(crate) use guards::Guards;
 pub(crate) use key::KeyGuard;
 pub(crate) use lanes::{Part, Residence, Step};
+pub(crate) use load::weight;
 pub use read_ahead::{ReadAhead, Round};
 pub(crate) use replace::is_replacement;
 pub use visit::GoesOn;
@@ -30,7 +32,7 @@ pub(crate) use write::Extent;
 use crate::background::yield_core;
 use crate::counts::{Counts, TreeContents};
 use crate::error::StoreError;
-use crate::hash::{STRIPES, SliceId, hash_key, slice_of, stripe_of};
+use crate::hash::{STRIPES, SliceId, hash_key, stripe_of};
 use crate::listener::Listener;
 use crate::observer::Observer;
 use crate::passes::SweepProgress;
@@ -38,7 +40,7 @@ use crate::prefetch::TableHint;
 use crate::readers::Readers;
 use crate::record_info::{ConflictSearch, RecordInfo};
 use crate::stripe::{Bucket, Changes, Stripe, WARMED};
-use crate::tree::{ReadScope, RowKey, Tree};
+use crate::tree::{ReadScope, Tree};
 use crate::usage::{Snapshot, Usage};
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -73,6 +75,7 @@ pub struct Cells {
     large_bytes: usize,
     /// Whether these are the objects of a replay, which needs the outdated rows that the tree refuses to others.
     pub(crate) reads_refused_keys: bool,
+    loads: load::Loads,
     snapshots: snapshots::Snapshots,
     /// The counts of the last report.
     reported: Mutex<Counts>,
@@ -118,6 +121,7 @@ impl Cells {
             last_large: Mutex::new(None),
             large_bytes,
             reads_refused_keys: false,
+            loads: load::Loads::default(),
             snapshots: snapshots::Snapshots::default(),
             reported: Mutex::default(),
             copies: Mutex::default(),
@@ -216,11 +220,11 @@ impl Cells {
         Ok(Guards::one(hash, guard))
     }
 
-    /// Locks the stripes of these keys in order and loads their objects.
+    /// Locks the stripes of these keys in order and [loads the first objects](Self::load_first), whose number it returns.
     pub(crate) fn lock_keys<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
-    ) -> Result<Guards<'_>, StoreError> {
+    ) -> Result<(Guards<'_>, usize), StoreError> {
         let hashed: SmallVec<(u64, &[u8]), 8> = keys.map(|key| (hash_key(key), key)).collect();
         if hashed.len() > 1 {
             // The cache misses of the keys then overlap.
@@ -236,12 +240,8 @@ impl Cells {
             guards.list.push((at, self.stripes[at].lock()));
             wanted &= wanted - 1;
         }
-        for (hash, key) in hashed {
-            if let Some(stripe) = guards.stripe_mut(hash) {
-                self.load(stripe, hash, key)?;
-            }
-        }
-        Ok(guards)
+        let loaded = self.load_first(&mut guards, hashed.into_iter())?;
+        Ok((guards, loaded))
     }
 
     /// Locks all stripes.
@@ -252,91 +252,9 @@ impl Cells {
         }
     }
 
-    #[inline]
-    fn load(&self, stripe: &mut Stripe, hash: u64, key: &[u8]) -> Result<(), StoreError> {
-        if stripe.bucket(hash, key).is_none() {
-            self.load_cold(stripe, hash, key)?;
-        }
-        Ok(())
-    }
-
-    /// Like `load`, while only this stripe is locked. Releases the lock during the tree read. Returns the bucket of the
-    /// object, and whether the tree was read.
-    fn load_unlocking(
-        &self,
-        stripe: &mut MutexGuard<'_, Stripe>,
-        hash: u64,
-        key: &[u8],
-    ) -> Result<(Option<Bucket>, bool), StoreError> {
-        let mut is_read = false;
-        loop {
-            let bucket = stripe.bucket(hash, key);
-            if bucket.is_some() || stripe.is_whole(slice_of(hash)) {
-                return Ok((bucket, is_read));
-            }
-            let tree = self.tree();
-            let version = tree.version();
-            let stored = MutexGuard::unlocked(stripe, || {
-                ReadScope::try_run(|scope| self.read_from(scope, &tree, hash, key))
-            })?;
-            is_read = true;
-            // Meanwhile another thread may have loaded, changed, checkpointed and unloaded the key.
-            let is_current = Arc::ptr_eq(&tree, &self.tree()) && tree.version() == version;
-            if is_current && stripe.bucket(hash, key).is_none() {
-                return Ok((stored.map(|object| stripe.admit(hash, object)), true));
-            }
-        }
-    }
-
-    /// Loads a key from the tree into its stripe.
-    fn load_cold(&self, stripe: &mut Stripe, hash: u64, key: &[u8]) -> Result<(), StoreError> {
-        if !stripe.is_whole(slice_of(hash))
-            && let Some(object) = ReadScope::try_run(|scope| self.read(scope, hash, key))?
-        {
-            stripe.admit(hash, object);
-        }
-        Ok(())
-    }
-
-    /// Reads the tree's version of a key without caching it.
-    pub(crate) fn read(
-        &self,
-        scope: &ReadScope,
-        hash: u64,
-        key: &[u8],
-    ) -> Result<Option<Object>, StoreError> {
-        self.read_from(scope, &self.tree(), hash, key)
-    }
-
-    fn read_from(
-        &self,
-        scope: &ReadScope,
-        tree: &Tree,
-        hash: u64,
-        key: &[u8],
-    ) -> Result<Option<Object>, StoreError> {
-        let state = if self.reads_refused_keys {
-            tree.row(&RowKey::of_key(hash, key))?
-        } else {
-            tree.get(hash, key)?
-        };
-        Ok(state
-            .map(|state| tree.load(scope, key, &state))
-            .transpose()?)
-    }
-
-    /// Makes sure that a key's object is in memory; its stripe must be among the guards.
-    pub(crate) fn load_into(&self, guards: &mut Guards<'_>, key: &[u8]) -> Result<(), StoreError> {
-        let hash = hash_key(key);
-        if let Some(stripe) = guards.stripe_mut(hash) {
-            self.load(stripe, hash, key)?;
-        }
-        Ok(())
-    }
-
-    /// Applies the effects of a record to locked stripes whose objects are loaded. A flush needs all stripes; it takes an
-    /// empty tree from `fresh` and returns the old one. A record with copies needs `seen`, the version vector of its
-    /// writer. The conflicts of a record that may be concurrent go to `search`.
+    /// Applies the effects of a record to locked stripes, whose objects are loaded unless the guards are partial. A
+    /// flush needs all stripes; it takes an empty tree from `fresh` and returns the old one. A record with copies needs
+    /// `seen`, the version vector of its writer. The conflicts of a record that may be concurrent go to `search`.
     pub(crate) fn apply(
         &self,
         guards: &mut Guards<'_>,
@@ -346,10 +264,14 @@ impl Cells {
         fresh: &mut dyn FnMut() -> Arc<Tree>,
         search: Option<ConflictSearch<'_>>,
     ) -> Result<Option<Arc<Tree>>, StoreError> {
+        let is_partial = guards.is_partial;
+        if is_partial {
+            self.load_copied(guards, effects)?;
+        }
         let observation = self.observer().map(|(database, observer)| {
             let stripe = |hash: u64| guards.stripe(hash);
-            let has_stub = guards.stub.is_some();
-            self.observe(database, observer, effects, record.dot, &stripe, has_stub)
+            let is_unread = is_partial || guards.stub.is_some();
+            self.observe(database, observer, effects, record.dot, &stripe, is_unread)
         });
         let applied = ReadScope::try_run(|scope| {
             if let Some(seen) = seen {
@@ -378,6 +300,9 @@ impl Cells {
                 let Some(stripe) = guards.stripe_mut(hash) else {
                     continue;
                 };
+                if is_partial && known.is_none() {
+                    self.load(stripe, hash, key)?;
+                }
                 let bucket = match stub {
                     None => known.map_or_else(|| stripe.bucket(hash, key), |(.., bucket)| bucket),
                     Some(stub) => {

@@ -1,4 +1,5 @@
-//! Objects read from the tree while a whole database is locked: a script may ask for any key.
+//! Objects that are read from the tree while their keys are locked: a script may ask for any key, and a command on many
+//! keys does not load all in advance.
 
 use crate::error::StoreError;
 use std::cell::{OnceCell, RefCell};
@@ -52,6 +53,12 @@ impl ColdObjects {
             })
         };
         slot.get_or_init(node).object.as_ref()
+    }
+
+    /// Whether no key was read.
+    #[inline]
+    pub(crate) fn is_empty(&self) -> bool {
+        self.root.get().is_none()
     }
 
     /// Fails if a read has failed since the last call. [`get`](Self::get) returned `None` for that key.

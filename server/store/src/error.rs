@@ -1,5 +1,6 @@
 //! Errors of the store.
 
+use crate::loading::LoadsTooMuch;
 use crate::log::{LogError, ReadError};
 use crate::tree::TreeError;
 use tandem_merge::codec::DecodeError;
@@ -37,6 +38,9 @@ pub enum StoreError {
         /// Size of the record's effects.
         bytes: usize,
     },
+    /// A command needs too much data in memory. Nothing was written.
+    #[error(transparent)]
+    LoadsTooMuch(#[from] LoadsTooMuch),
     /// A linked receiver could not decode the type of a new key. Nothing was written.
     #[error(
         "JSON and Bloom filters cannot be created while a replica or another master runs an earlier release; \

@@ -1,6 +1,7 @@
 //! Observers of the keys of a stripe: transactions that watch them, and clients that wait until they have content.
 //! Every change passes here under the stripe's lock, whichever instance made it.
 
+use crate::key_history::{End, Ends, WrittenFields};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
@@ -52,12 +53,14 @@ pub(crate) struct Interests {
     woken_by_removal: HashSet<Vec<u8>>,
     /// Keys with waiting clients that have received content, each with the order of that write.
     ready: HashMap<Vec<u8>, u64>,
+    pub(crate) fields: WrittenFields,
+    pub(crate) ends: Ends,
 }
 
 impl Interests {
     #[inline]
     pub(crate) fn is_empty(&self) -> bool {
-        self.watches.is_empty() && self.waits.is_empty()
+        self.watches.is_empty() && self.waits.is_empty() && self.fields.is_empty()
     }
 
     /// Adds a watch; the flag is set by the next change of the key.
@@ -84,6 +87,8 @@ impl Interests {
 
     /// Notes that all keys were removed.
     pub(crate) fn flushed(&mut self) {
+        self.fields = WrittenFields::default();
+        self.ends.note_all(End::Removed);
         self.ready
             .extend(self.woken_by_removal.iter().map(|key| (key.clone(), 0)));
     }
@@ -148,6 +153,8 @@ impl Interests {
 
     /// Reports that the whole state was replaced, so that any key may have changed.
     pub(crate) fn replaced(&mut self) {
+        self.fields = WrittenFields::default();
+        self.ends.note_all(End::Possible);
         self.ready = self.waits.keys().map(|key| (key.clone(), 0)).collect();
         let hashes: Vec<u64> = self.watches.keys().copied().collect();
         for hash in hashes {

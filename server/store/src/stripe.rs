@@ -22,6 +22,8 @@ use crate::due::{Due, Missed};
 use crate::flags;
 use crate::hash::{SLICES, hash_key, slice_of, table_hash};
 use crate::interests::{Interests, may_end_wait};
+use crate::key_history::End;
+use crate::loading::note_pinned;
 use crate::prefetch::{TableHint, prefetch, prefetch_leaf};
 use crate::record_info::RecordInfo;
 use crate::tree::ReadScope;
@@ -313,6 +315,7 @@ impl Stripe {
             let is_seen = effect.writes_content() || self.is_shown(scope, hash, key, stamp);
             self.interests
                 .changed((hash, key), may_end_wait(effect), is_seen);
+            self.interests.fields.note(hash, effect, rest);
         }
         let at = slice_of(hash);
         let origins = &self.origins;
@@ -345,11 +348,17 @@ impl Stripe {
             }
             let (has, after) = (object.summary(), object.heap_bytes());
             self.unsaved.change(flags, before, after);
+            if flags & flags::LOADED != 0 {
+                note_pinned(after);
+            }
             let known = if is_known { flags::KNOWN } else { 0 };
             object.set_flags((flags & !flags::LOADED) | known | flags::DIRTY | flags::TOUCHED);
             self.counts += has.into();
             self.counts -= had.into();
             self.bytes = self.bytes + after - before;
+            if !has.has_content {
+                self.interests.ends.note(hash, End::Removed);
+            }
             let mut next = next_look_after(has, rest, had.next_end, stamp);
             let is_gone = !has.has_content
                 && object.is_void()
@@ -406,12 +415,6 @@ impl Stripe {
             keys: self.counts.keys - ended,
             expires: self.counts.expires - ended,
         }
-    }
-
-    /// Whether [`shown`](Self::shown) includes a key that is in memory.
-    pub(crate) fn shows(&self, hash: u64, key: &[u8]) -> bool {
-        let object = self.get(hash, key);
-        object.is_some_and(Object::has_content) && !self.ended.contains(&hash)
     }
 
     /// Whether the key of an object was never sent to another group.

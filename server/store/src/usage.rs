@@ -520,6 +520,6 @@ impl Usage {
 }
 
 /// Returns the size that a key with an object of this size counts.
-fn counted(bytes: usize) -> u32 {
+pub(crate) fn counted(bytes: usize) -> u32 {
     u32::try_from(bytes + KEY_OVERHEAD).unwrap_or(u32::MAX)
 }

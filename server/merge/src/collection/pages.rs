@@ -1,6 +1,7 @@
 //! Leaves of large collections on disk. A stored leaf can be unloaded from memory, and is loaded again on demand.
 
 use super::leaf::Leaf;
+use std::cell::Cell;
 use std::num::NonZeroU64;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -13,6 +14,14 @@ pub type PageId = NonZeroU64;
 pub type PageCheck<'a> = &'a dyn Fn(&[u8]) -> bool;
 
 type Read = dyn Fn(PageId, PageCheck<'_>) -> Option<Arc<[u8]>> + Send + Sync;
+
+thread_local!(static LOADED_BYTES: Cell<usize> = const { Cell::new(0) });
+
+/// Returns the size of all leaves that this thread has ever read and cached.
+#[inline]
+pub fn leaf_bytes_loaded_by_thread() -> usize {
+    LOADED_BYTES.get()
+}
 
 /// The loader of the pages of one tree on disk, with their memory accounting.
 pub struct Pages {
@@ -174,6 +183,7 @@ impl Page {
             return Some(&held.leaf);
         }
         let leaf = self.read(pages)?;
+        LOADED_BYTES.set(LOADED_BYTES.get() + leaf.len());
         Some(
             &self
                 .held

@@ -16,6 +16,8 @@ pub(crate) struct Guards<'c> {
     pub(crate) surveyed: Option<Box<[Vec<u8>]>>,
     /// The stub of the only key, if its string was not read.
     pub(super) stub: Option<Slice>,
+    /// Whether some of the keys were left on disk, so that each has to be read when it is needed.
+    pub(crate) is_partial: bool,
 }
 
 impl<'c> Guards<'c> {

@@ -1,8 +1,10 @@
 //! Applies records while an [`Observer`] is on. Large collections are copy-on-write, so their old state is cheap.
 
+use super::load::{is_on_disk, weight};
 use super::{Cells, Guards, KeyGuard};
 use crate::error::StoreError;
 use crate::hash::{SLICES, hash_key};
+use crate::loading::LoadsTooMuch;
 use crate::observer::{Change, Changes, Observer};
 use crate::stripe::Stripe;
 use crate::tree::ReadScope;
@@ -28,7 +30,8 @@ impl Cells {
         observer.is_on().then_some((*database, &**observer))
     }
 
-    /// Copies the objects that these effects are about to change. With `has_stub`, the only key is not in memory.
+    /// Copies the objects that these effects are about to change. With `is_unread`, some may not be in memory. If
+    /// those are too large together, the observer loses track.
     #[cold]
     pub(super) fn observe<'a, 's>(
         &self,
@@ -37,21 +40,29 @@ impl Cells {
         effects: &'a [u8],
         dot: Dot,
         stripe_of: &dyn Fn(u64) -> Option<&'s Stripe>,
-        has_stub: bool,
+        is_unread: bool,
     ) -> Observation<'a> {
         let is_flush = is_flush(effects);
         let keys = ReadScope::try_run(|scope| {
             let (mut keys, mut indexes) = (Vec::new(), BTreeMap::new());
             let mut reader = EffectReader::new(effects);
+            let (mut loaded_bytes, bytes_max) = (0, self.keys_load_bytes_max());
             while !is_flush && let Some(effect) = reader.next_effect()? {
                 let Some(key) = effect.key() else { continue };
                 let index = *indexes.entry(key).or_insert(keys.len());
                 if index == keys.len() {
                     let hash = hash_key(key);
-                    let before = if has_stub {
-                        self.read(scope, hash, key)?
+                    let stripe = stripe_of(hash);
+                    let before = if is_unread && stripe.is_some_and(|it| is_on_disk(it, hash, key))
+                    {
+                        if loaded_bytes > bytes_max {
+                            return Err(LoadsTooMuch { bytes_max }.into());
+                        }
+                        let stored = self.read(scope, hash, key)?;
+                        loaded_bytes += stored.as_ref().map_or(0, weight);
+                        stored
                     } else {
-                        stripe_of(hash).and_then(|stripe| stripe.find(scope, hash, key).cloned())
+                        stripe.and_then(|stripe| stripe.find(scope, hash, key).cloned())
                     };
                     keys.push(Change {
                         key,

@@ -39,8 +39,7 @@ impl Entries {
 
     /// Returns all entries with their cursors, oldest first.
     pub(super) fn to_vec(&self) -> Vec<(u64, Entry)> {
-        let all = self.by_cursor.iter();
-        all.map(|(at, entry)| (*at, entry.clone())).collect()
+        self.iter().map(|(at, entry)| (at, entry.clone())).collect()
     }
 
     /// Returns the entry at a cursor, or else the next one in this order, with its own cursor.
@@ -87,6 +86,21 @@ impl Entries {
         }
         self.bytes = self.by_cursor.values().map(Entry::bytes).sum();
         had_values
+    }
+
+    /// Removes the values and the field of one entry. Returns whether there were any.
+    pub(super) fn omit_values_at(&mut self, cursor: u64) -> bool {
+        self.by_cursor.get_mut(&cursor).is_some_and(|entry| {
+            self.bytes -= entry.bytes();
+            let had_values = entry.omit_values();
+            self.bytes += entry.bytes();
+            had_values
+        })
+    }
+
+    /// Iterates over all entries with their cursors, oldest first.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u64, &Entry)> {
+        self.by_cursor.iter().map(|(at, entry)| (*at, entry))
     }
 
     fn remove(&mut self, cursor: u64) -> Option<Entry> {

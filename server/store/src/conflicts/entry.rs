@@ -81,6 +81,14 @@ impl Entry {
         size_of::<Conflict>() + names + value(&conflict.loser) + value(&conflict.winner)
     }
 
+    /// Whether it has a value or a field.
+    pub(super) fn has_values(&self) -> bool {
+        let conflict = &self.conflict;
+        conflict.field.is_some()
+            || conflict.loser.value.is_some()
+            || conflict.winner.value.is_some()
+    }
+
     /// Removes both values, and the field, because a member of a set is a value too. Returns whether it had any.
     pub(super) fn omit_values(&mut self) -> bool {
         let conflict = Arc::make_mut(&mut self.conflict);

@@ -163,6 +163,23 @@ impl ConflictJournal {
         Some((found, Arc::clone(&entry.conflict)))
     }
 
+    /// Returns the entries that have a value or a field, with their cursors. An entry that changes gets a new cursor.
+    pub fn with_values(&self) -> Vec<(u64, Arc<Conflict>)> {
+        let ring = self.ring.lock();
+        let entries = ring.entries().iter().filter(|(_, it)| it.has_values());
+        entries
+            .map(|(cursor, entry)| (cursor, Arc::clone(&entry.conflict)))
+            .collect()
+    }
+
+    /// Removes the values and fields of these entries. They leave the disk with the next [`save`](Self::save).
+    pub fn omit_values(&self, cursors: &[u64]) {
+        let mut ring = self.ring.lock();
+        for cursor in cursors {
+            ring.omit_values_at(*cursor);
+        }
+    }
+
     /// Encodes the next entries for another instance, and advances the cursor, which begins at 0.
     pub fn export(&self, cursor: &mut u64) -> Vec<u8> {
         let mut packed = Vec::new();

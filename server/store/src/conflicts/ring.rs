@@ -153,6 +153,14 @@ impl Ring {
         self.trim();
     }
 
+    pub(super) fn entries(&self) -> &Entries {
+        &self.entries
+    }
+
+    pub(super) fn omit_values_at(&mut self, cursor: u64) {
+        self.version += u64::from(self.entries.omit_values_at(cursor));
+    }
+
     pub(super) fn count_dropped(&mut self, count: u64) {
         self.ledger.dropped += count;
         self.version += count;

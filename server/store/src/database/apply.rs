@@ -276,7 +276,7 @@ impl Awaited {
     }
 }
 
-/// Locks and loads the keys of these effects. Fails for an invalid effect, before anything is changed.
+/// Locks the keys of these effects. Fails for an invalid effect or an unreadable key, before anything is changed.
 pub(crate) fn lock_effects<'c>(
     cells: &'c crate::cells::Cells,
     effects: &[u8],
@@ -298,20 +298,21 @@ pub(crate) fn lock_effects<'c>(
             None => whole = true,
         }
     }
-    if whole {
-        let mut guards = cells.lock_all();
-        for key in keys {
-            cells.load_into(&mut guards, key)?;
+    let mut guards = match keys.as_slice() {
+        _ if whole => {
+            let mut guards = cells.lock_all();
+            cells.load_first(&mut guards, keys.iter().map(|key| (hash_key(key), *key)))?;
+            guards
         }
-        return Ok((guards, awaited));
-    }
-    let guards = match keys.as_slice() {
         [key] if only_replaces => {
             let hash = hash_key(key);
             cells.lock_to_replace(hash, key)?.widen(hash)
         }
         [key] => cells.lock_one(hash_key(key), key)?,
-        _ => cells.lock_keys(keys.into_iter())?,
+        _ => cells.lock_keys(keys.iter().copied())?.0,
     };
+    if guards.is_partial {
+        cells.prepare_partial(&mut guards, effects)?;
+    }
     Ok((guards, awaited))
 }

@@ -66,6 +66,7 @@ impl Database {
         let mut last = None;
         for step in keys.chunks(STEP_KEYS) {
             let mut locked = self.lock_keys(step.iter().map(Vec::as_slice), now)?;
+            locked.show_outlines(true);
             let receipt = match locked.clear(step) {
                 Err(StoreError::TooLarge { .. }) => {
                     locked.remove_in_batches(step.iter().map(|key| (&key[..], Stamp::MAX)))?;

@@ -3,10 +3,13 @@
 use super::{Database, Locked};
 use crate::error::StoreError;
 use crate::hash::{SliceId, hash_key, stripe_of};
+use crate::usage::counted;
 use tandem_merge::{Objects, Stamp};
 
 /// Number of keys that the index takes under one lock.
 const INDEXED_PER_STEP: usize = 256;
+/// Number of keys that one step measures.
+const MEASURED_PER_STEP: usize = 32;
 
 impl Database {
     /// Adds some more keys to the index, as last used at `now`. Returns false if it was complete already.
@@ -29,6 +32,27 @@ impl Database {
         })?;
         usage.advance(scan, next);
         Ok(true)
+    }
+
+    /// Runs one step of a [scan](Self::scan), without the index. Returns the next cursor, and the size with which each
+    /// visited key would count.
+    pub fn measure_some(&self, cursor: u64, now: Stamp) -> Result<(u64, Vec<u64>), StoreError> {
+        let (mut sizes, mut paged) = (Vec::new(), Vec::new());
+        let next = self.scan(cursor, MEASURED_PER_STEP, &|| true, |object, _| {
+            let is_shown = object.shows_after(object.hidden_upto(now));
+            if is_shown && object.has_pages() {
+                paged.push(object.key().to_vec());
+            } else if is_shown {
+                sizes.push(counted(object.heap_bytes()).into());
+            }
+            is_shown
+        })?;
+        for key in paged {
+            let locked = self.lock_one(&key, now)?;
+            let bytes = locked.read(|view| view.draft().memory_bytes(&key))?;
+            sizes.extend(bytes.map(|bytes| u64::from(counted(bytes))));
+        }
+        Ok((next, sizes))
     }
 
     /// Updates the size of a large collection that has changed. This reads some of its leaves, so writes leave it to a
@@ -66,6 +90,7 @@ impl Database {
             }
         }
         let mut locked = self.lock_keys(keys.iter().map(Vec::as_slice), now)?;
+        locked.show_outlines(true);
         let mut keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
         locked.read(|view| {
             keys.retain(|key| {

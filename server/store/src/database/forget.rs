@@ -223,7 +223,7 @@ impl Database {
     pub fn unload_expired(&self, key: &[u8]) {
         let hash = hash_key(key);
         let mut stripe = self.cells.lock_stripe(stripe_of(hash));
-        stripe.unload_expired(hash, key);
+        stripe.unload_key(hash, key);
     }
 
     /// Makes all postponed keys due again, and returns their number.

@@ -3,7 +3,6 @@
 use super::append::Extras;
 use super::{Database, Locked, Receipt};
 use crate::cells::KeyGuard;
-use crate::cold::ColdObjects;
 use crate::error::StoreError;
 use crate::hash::hash_key;
 use crate::stripe::Stripe;
@@ -74,13 +73,12 @@ impl<'d> LockedKey<'d, '_> {
     /// Converts this into a [`Locked`] without releasing the lock. The key must not be unread.
     pub fn widen(self) -> Locked<'d> {
         assert!(!self.is_unread(), "a key that exists never appears absent");
-        Locked {
-            database: self.database,
-            guards: self.guard.widen(self.hash),
-            own: self.own,
-            now: self.now,
-            cold: ColdObjects::default(),
-        }
+        Locked::new(
+            self.database,
+            self.guard.widen(self.hash),
+            self.own,
+            self.now,
+        )
     }
 
     /// Returns the number of the database.

@@ -11,6 +11,7 @@ use crate::cells::Guards;
 use crate::cold::ColdObjects;
 use crate::error::StoreError;
 use crate::hash::hash_key;
+use std::cell::Cell;
 use std::sync::LazyLock;
 use tandem_merge::effect::has_copies;
 use tandem_merge::record::RECORD_BYTES_MAX;
@@ -28,6 +29,10 @@ pub struct Locked<'d> {
     pub(super) now: Stamp,
     /// Objects that a view has read from the tree. The next commit moves them into their stripes.
     pub(super) cold: ColdObjects,
+    /// The outlines of keys on disk. They never enter a stripe.
+    pub(super) outlines: ColdObjects,
+    /// Whether views return outlines for keys on disk.
+    pub(super) shows_outlines: Cell<bool>,
 }
 
 impl Database {
@@ -38,14 +43,24 @@ impl Database {
         Ok(self.locked(guards, now))
     }
 
-    /// Locks several keys for a command or transaction.
+    /// Locks several keys for a command or transaction. If they are large together, some are read on first use.
     pub fn lock_keys<'d, 'k>(
         &'d self,
         keys: impl Iterator<Item = &'k [u8]>,
         now: Stamp,
     ) -> Result<Locked<'d>, StoreError> {
-        let guards = self.cells.lock_keys(keys)?;
+        let (guards, _) = self.cells.lock_keys(keys)?;
         Ok(self.locked(guards, now))
+    }
+
+    /// Locks the first of these keys, as many as are small together and at least one. Also returns their number.
+    pub fn lock_first<'d>(
+        &'d self,
+        keys: &[&[u8]],
+        now: Stamp,
+    ) -> Result<(Locked<'d>, usize), StoreError> {
+        let (guards, count) = self.cells.lock_keys(keys.iter().copied())?;
+        Ok((self.locked(guards, now), count))
     }
 
     /// Locks the whole database. Keys are loaded on first use, or by [`Locked::load`].
@@ -55,17 +70,36 @@ impl Database {
 
     #[inline]
     fn locked<'d>(&'d self, guards: Guards<'d>, now: Stamp) -> Locked<'d> {
-        Locked {
-            database: self,
-            guards,
-            own: self.own(),
-            now,
-            cold: ColdObjects::default(),
-        }
+        Locked::new(self, guards, self.own(), now)
     }
 }
 
-impl Locked<'_> {
+impl<'d> Locked<'d> {
+    #[inline]
+    pub(super) fn new(
+        database: &'d Database,
+        guards: Guards<'d>,
+        own: Option<OriginIndex>,
+        now: Stamp,
+    ) -> Self {
+        Self {
+            database,
+            guards,
+            own,
+            now,
+            cold: ColdObjects::default(),
+            outlines: ColdObjects::default(),
+            shows_outlines: Cell::new(false),
+        }
+    }
+
+    /// Sets whether views return only the [outline](tandem_merge::Object::into_outline) of a key that is still on disk.
+    /// That is enough to see its type and expiry, and to remove or replace all of it.
+    #[inline]
+    pub fn show_outlines(&self, is_enough: bool) {
+        self.shows_outlines.set(is_enough);
+    }
+
     /// Returns the number of the database.
     pub fn number(&self) -> StoredDatabase {
         self.database.number
@@ -95,6 +129,13 @@ impl Locked<'_> {
         self.database.cells.load_into(&mut self.guards, key)
     }
 
+    /// Loads keys whose stripes are locked, as far as they are small together. The others are read on first use.
+    pub fn load_first(&mut self, keys: &[&[u8]]) -> Result<(), StoreError> {
+        let hashed = keys.iter().map(|key| (hash_key(key), *key));
+        let loaded = self.database.cells.load_first(&mut self.guards, hashed);
+        loaded.map(drop)
+    }
+
     /// Checks in advance that [`commit`](Self::commit) would accept these effects. A transaction over several
     /// databases uses this to write to all of them or to none.
     pub fn admits(&self, effects: &EffectWriter) -> Result<(), StoreError> {
@@ -122,6 +163,8 @@ impl Locked<'_> {
         if effects.is_empty() {
             return Ok(None);
         }
+        // The key of an outline is loaded when its effects are applied.
+        self.guards.is_partial |= !self.outlines.is_empty();
         let database = self.database;
         let seen = has_copies(effects.bytes()).then(|| database.commit().history.vv.clone());
         let receipt = database.append_own(self.own, effects, self.now, Extras::default())?;
@@ -146,7 +189,7 @@ impl Locked<'_> {
             if let Some(stripe) = self.guards.stripe_mut(hash)
                 && stripe.bucket(hash, object.key()).is_none()
             {
-                stripe.admit(hash, object);
+                self.database.cells.admit(stripe, hash, object);
             }
         }
     }

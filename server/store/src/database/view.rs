@@ -1,9 +1,11 @@
 //! Read access to locked keys. A view exists only within [`Locked::read`], which reports unreadable objects.
 
 use super::locked::Locked;
+use crate::cells::weight;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::hash::{SLICES, SliceId, hash_key, slice_of};
+use crate::loading;
 use crate::tree::ReadScope;
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
@@ -47,8 +49,13 @@ impl<'d> Locked<'d> {
                 scope,
             })
         });
-        self.cold.check()?;
+        self.check_reads()?;
         Ok(result?)
+    }
+
+    #[inline]
+    fn check_reads(&self) -> Result<(), StoreError> {
+        self.cold.check().and(self.outlines.check())
     }
 
     /// Like [`read`](Self::read), for locks on several databases. The views are in the order of the locks.
@@ -64,7 +71,7 @@ impl<'d> Locked<'d> {
             read(&views.collect::<SmallVec<_, 2>>())
         });
         for locked in locks {
-            locked.cold.check()?;
+            locked.check_reads()?;
         }
         Ok(result?)
     }
@@ -89,22 +96,10 @@ impl<'d> Locked<'d> {
 }
 
 impl Objects for LockedView<'_, '_> {
-    /// Returns the object of a locked key. If the whole database is locked, reads it from the tree when necessary.
+    /// Returns the object of a locked key. Reads it from the tree if it was not loaded in advance.
     #[inline]
     fn object(&self, key: &[u8]) -> Option<&Object> {
-        let Locked {
-            database,
-            guards,
-            cold,
-            ..
-        } = self.locked;
-        let hash = hash_key(key);
-        let stripe = guards.stripe(hash)?;
-        let found = stripe.find(self.scope, hash, key);
-        if found.is_some() || !guards.is_whole() || stripe.is_whole(slice_of(hash)) {
-            return found;
-        }
-        cold.get(hash, key, || database.cells.read(self.scope, hash, key))
+        self.find(key, self.locked.shows_outlines.get())
     }
 
     fn packs_json(&self) -> bool {
@@ -128,6 +123,45 @@ impl Objects for LockedView<'_, '_> {
 }
 
 impl LockedView<'_, '_> {
+    #[inline]
+    fn find(&self, key: &[u8], is_outline_enough: bool) -> Option<&Object> {
+        let guards = &self.locked.guards;
+        let hash = hash_key(key);
+        let stripe = guards.stripe(hash)?;
+        let found = stripe.find(self.scope, hash, key);
+        let is_loaded = !(guards.is_partial || guards.is_whole());
+        if found.is_some() || is_loaded || stripe.is_whole(slice_of(hash)) {
+            return found;
+        }
+        self.find_on_disk(hash, key, is_outline_enough)
+    }
+
+    fn find_on_disk(&self, hash: u64, key: &[u8], is_outline_enough: bool) -> Option<&Object> {
+        let read = || self.locked.database.cells.read(self.scope, hash, key);
+        if is_outline_enough {
+            let outline = |object: Object| object.into_outline(self.now(), self.origins());
+            return (self.locked.outlines).get(hash, key, || Ok(read()?.map(outline)));
+        }
+        self.locked.cold.get(hash, key, || {
+            loading::admit()?;
+            let object = read()?;
+            loading::note_object(object.as_ref().map_or(0, weight));
+            Ok(object)
+        })
+    }
+
+    /// See [`Locked::show_outlines`]. A draft has to [forget](Draft::forget_lookups) an outline before it reads content.
+    #[inline]
+    pub fn show_outlines(&self, is_enough: bool) {
+        self.locked.show_outlines(is_enough);
+    }
+
+    /// Returns how much a command on several keys, a transaction or a script may load.
+    #[inline]
+    pub fn keys_load_bytes_max(&self) -> usize {
+        self.locked.database.cells.keys_load_bytes_max()
+    }
+
     /// Returns the number of the database.
     pub fn number(&self) -> StoredDatabase {
         self.locked.number()
@@ -171,11 +205,10 @@ impl LockedView<'_, '_> {
                 .is_some_and(|hash| stripe.is_only_here(hash))
     }
 
-    /// Whether a key that is in memory is visible to clients.
+    /// Whether a locked key is visible to clients.
     pub fn is_shown(&self, key: &[u8]) -> bool {
-        let hash = hash_key(key);
-        let stripe = self.locked.guards.stripe(hash);
-        stripe.is_some_and(|stripe| stripe.is_shown(self.scope, hash, key, self.now()))
+        let object = self.find(key, true);
+        object.is_some_and(|object| object.kind(self.now(), self.origins()).is_some())
     }
 
     /// Returns the key counts of the locked stripes.
@@ -187,11 +220,12 @@ impl LockedView<'_, '_> {
         counts
     }
 
-    /// Whether [`counts`](Self::counts) includes a key that is in memory.
+    /// Whether [`counts`](Self::counts) includes a locked key.
     pub fn is_counted(&self, key: &[u8]) -> bool {
         let hash = hash_key(key);
         let stripe = self.locked.guards.stripe(hash);
-        stripe.is_some_and(|stripe| stripe.shows(hash, key))
+        stripe.is_some_and(|stripe| !stripe.has_ended(hash))
+            && self.find(key, true).is_some_and(Object::has_content)
     }
 
     /// Calls `each` with the objects from hash `from` on, in order of (hash, key), until it returns false. The whole

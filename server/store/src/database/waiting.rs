@@ -4,6 +4,8 @@ use super::{Database, Locked};
 use crate::error::StoreError;
 use crate::hash::{STRIPES, hash_key, stripe_of};
 use crate::interests::{in_order, next_number};
+use crate::key_history::End;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,6 +15,21 @@ impl Locked<'_> {
         let hash = hash_key(key);
         let stripe = self.guards.stripe_mut(hash);
         stripe.map_or_else(Arc::default, |stripe| stripe.interests.watch(hash))
+    }
+
+    /// Returns the fields of a locked hash that were written since the last call. Returns `None` at the first call, and
+    /// if they are many or anything was removed.
+    pub fn take_written_fields(&mut self, key: &[u8]) -> Option<BTreeSet<Vec<u8>>> {
+        let hash = hash_key(key);
+        self.guards.stripe_mut(hash)?.interests.fields.take(hash)
+    }
+
+    /// Lets [`Database::take_ends`] report the next end of a locked key.
+    pub fn await_end(&mut self, key: &[u8]) {
+        let hash = hash_key(key);
+        if let Some(stripe) = self.guards.stripe_mut(hash) {
+            stripe.interests.ends.awaited.insert(hash);
+        }
     }
 
     /// Queues a client for content in locked keys, and with `sees_removals` also for removals. Returns its turn, which
@@ -64,9 +81,31 @@ impl Locked<'_> {
         }
         Ok(is_locked)
     }
+
+    /// Returns whether the stripes of all these keys are locked. The keys can then be read.
+    pub fn reach_all(&mut self, keys: &[Vec<u8>]) -> Result<bool, StoreError> {
+        let keys: Vec<&[u8]> = keys.iter().map(Vec::as_slice).collect();
+        let are_locked = (keys.iter()).all(|key| self.guards.stripe(hash_key(key)).is_some());
+        if are_locked {
+            self.load_first(&keys)?;
+        }
+        Ok(are_locked)
+    }
 }
 
 impl Database {
+    /// Takes the [awaited](Locked::await_end) ends, with the hashes of their keys. Stops awaiting those of keys for which
+    /// `is_needed` is false.
+    pub fn take_ends(&self, is_needed: impl Fn(u64) -> bool) -> Vec<(u64, End)> {
+        let mut all = Vec::new();
+        for at in 0..STRIPES {
+            let ends = &mut self.cells.lock_stripe(at).interests.ends;
+            ends.awaited.retain(|hash| is_needed(*hash));
+            all.append(&mut ends.noted);
+        }
+        all
+    }
+
     /// Removes the client with this turn from the queues of these keys.
     pub fn end_wait(&self, keys: &[Vec<u8>], turn: u64) {
         for key in keys {

@@ -67,6 +67,9 @@ impl Stripe {
 
     /// Excludes an expired key from the counts.
     pub(crate) fn note_ended(&mut self, hash: u64) {
+        self.interests
+            .ends
+            .note(hash, crate::key_history::End::Possible);
         self.ended.insert(hash);
     }
 

@@ -26,7 +26,7 @@ impl Stripe {
     }
 
     /// Unloads a key if it is clean.
-    pub(crate) fn unload_expired(&mut self, hash: u64, key: &[u8]) {
+    pub(crate) fn unload_key(&mut self, hash: u64, key: &[u8]) {
         let Some(slice) = self.slices.get_mut(slice_of(hash)) else {
             return;
         };

@@ -23,8 +23,25 @@ use parts::{Filter, Parts, hash_in};
 use std::cell::Cell;
 use std::fs::File;
 use std::io;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+
+/// Size on disk of the largest block that is decoded ahead of its command. Dozens of threads read ahead at once.
+const AHEAD_BYTES_MAX: u32 = 64 << 10;
+
+/// The reason why reading ahead has returned no row.
+pub(super) enum Unread {
+    /// Its block is large, and was only brought into the page cache.
+    Large,
+    Failed(lsm_tree::Error),
+}
+
+impl From<lsm_tree::Error> for Unread {
+    fn from(error: lsm_tree::Error) -> Self {
+        Self::Failed(error)
+    }
+}
 
 /// The parts of a table's filter and index.
 struct Layout {
@@ -174,6 +191,26 @@ impl Guide {
             Some(block) => self.read(key, block.into_inner()),
             None => Ok(None),
         }
+    }
+
+    /// Like [`get`](Self::get), but takes little memory whatever the size of the row.
+    pub(super) fn get_ahead(
+        &self,
+        key: &[u8],
+    ) -> std::result::Result<Option<InternalValue>, Unread> {
+        let Some(handle) = self.block_of(key)?.map(KeyedBlockHandle::into_inner) else {
+            return Ok(None);
+        };
+        if handle.size() <= AHEAD_BYTES_MAX {
+            return Ok(self.read(key, handle)?);
+        }
+        let file = self.file().map_err(lsm_tree::Error::from)?;
+        let mut part = vec![0; AHEAD_BYTES_MAX as usize];
+        for at in (0..handle.size()).step_by(part.len()) {
+            // The command repeats the read, and reports its error.
+            drop(file.read_at(&mut part, *handle.offset() + u64::from(at)));
+        }
+        Err(Unread::Large)
     }
 
     /// Whether there is a row or a tombstone for a key. A large row is not read, because it ends its block.

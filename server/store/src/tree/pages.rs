@@ -5,6 +5,7 @@ use super::row_key::RowKey;
 use super::rows::{Purpose, Result, Rows};
 use super::scope::{is_unlocked, report};
 use super::supply::take_or_read;
+use crate::loading;
 use lsm_tree::Slice;
 use lsm_tree::table::filter::standard_bloom::Builder;
 use rustix::io::Errno;
@@ -47,6 +48,7 @@ fn loader_with(
     let health = Arc::clone(health);
     Pages::new(move |page, is_valid| {
         take_or_read(&health, page, || {
+            loading::admit().ok()?;
             let stored = get(&RowKey::of_page(page));
             let bytes = stored.and_then(|stored| check(stored, page, is_valid));
             report(bytes.map_err(|source| health.error("read a collection from", source)))

@@ -1,6 +1,7 @@
 //! The storage of a tree's rows: files, or memory.
 
 use super::files::Files;
+use super::guide::Unread;
 use super::memory::MemoryTree;
 use super::newest_rows::NewestRows;
 use super::read_around::read_around;
@@ -47,7 +48,14 @@ impl Rows {
                     return Ok(row);
                 }
                 let begun = Instant::now();
-                let found = version.search(key, hash)?;
+                let found = match purpose {
+                    Purpose::Use => version.search(key, hash)?,
+                    Purpose::ReadAhead => match version.search_ahead(key, hash) {
+                        Ok(found) => found,
+                        Err(Unread::Large) => return Ok(None),
+                        Err(Unread::Failed(error)) => return Err(error),
+                    },
+                };
                 // The filters answer for a missing key. If that takes long, the cause is rarely the disk.
                 let took = found.as_ref().map_or(Duration::ZERO, |_| begun.elapsed());
                 readers.note(took);

@@ -10,7 +10,7 @@ use lsm_tree::{InternalValue, Slice, TableId};
 use smallvec::SmallVec;
 
 use super::fetched::Fetched;
-use super::guide::{Arrived, Guide, Obstacle, Probe};
+use super::guide::{Arrived, Guide, Obstacle, Probe, Unread};
 use super::list::{Cursor, List, ListedRun};
 use super::piece::Piece;
 use super::sorted_keys::{Needle, SortedKeys};
@@ -249,6 +249,20 @@ impl Version {
                 return Ok(None);
             }
             table.get(key).inspect_err(|_| table.suspect())
+        })
+    }
+
+    /// Like [`search`](Self::search), but decodes no large row.
+    pub(super) fn search_ahead(&self, key: &[u8], hash: u64) -> Result<Option<Found<'_>>, Unread> {
+        self.search_with(key, hash, |table, probe| {
+            if !probe.may_match().inspect_err(|_| table.suspect())? {
+                return Ok(None);
+            }
+            table.get_ahead(key).inspect_err(|unread| {
+                if matches!(unread, Unread::Failed(_)) {
+                    table.suspect();
+                }
+            })
         })
     }
 

@@ -1,0 +1,110 @@
+//! Counts what a thread loads from the disk, and ends a command that would load too much.
+//!
+//! Loaded objects and leaves stay in memory while their keys are locked. Beyond the limit, further ones appear to be
+//! absent, as unreadable ones do, and [`within`] returns an error in place of the result.
+
+use std::cell::Cell;
+use tandem_merge::leaf_bytes_loaded_by_thread;
+
+/// Size from which a loaded object that is changed counts for the rate of writes.
+const PINNED_BYTES_MIN: usize = 64 << 10;
+
+/// Bounds for the data that is loaded from the disk, in bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LoadLimits {
+    /// For a command on one key.
+    pub key_bytes: usize,
+    /// For a command on several keys, a transaction or a script.
+    pub keys_bytes: usize,
+    /// For all objects that are cached before the memory is checked again.
+    pub room_bytes: usize,
+}
+
+/// A command needs more data from the disk than it may load. Nothing was written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "this command needs more than {bytes_max} bytes from the disk in memory at once; name fewer keys or elements at \
+     a time, or give the server more memory"
+)]
+pub struct LoadsTooMuch {
+    /// The limit.
+    pub bytes_max: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Limit {
+    bytes_max: usize,
+    /// The value of [`loaded_bytes`] when the command began.
+    begun_at: usize,
+    is_exceeded: bool,
+}
+
+thread_local! {
+    static LIMIT: Cell<Option<Limit>> = const { Cell::new(None) };
+    static OBJECT_BYTES: Cell<usize> = const { Cell::new(0) };
+    static PINNED_BYTES: Cell<u64> = const { Cell::new(0) };
+}
+
+#[inline]
+fn loaded_bytes() -> usize {
+    OBJECT_BYTES.get() + leaf_bytes_loaded_by_thread()
+}
+
+/// Runs `read`, which loads nothing more once it has loaded `bytes_max`.
+///
+/// # Errors
+/// It has asked for more. The caller must discard all output of `read`.
+#[inline]
+pub fn within<T>(bytes_max: usize, read: impl FnOnce() -> T) -> Result<T, LoadsTooMuch> {
+    let outer = LIMIT.replace(Some(Limit {
+        bytes_max,
+        begun_at: loaded_bytes(),
+        is_exceeded: false,
+    }));
+    let result = read();
+    let checked = check();
+    LIMIT.set(outer);
+    checked.map(|()| result)
+}
+
+/// Fails if the current call of [`within`] is going to fail.
+#[inline]
+pub fn check() -> Result<(), LoadsTooMuch> {
+    match LIMIT.get() {
+        Some(Limit {
+            bytes_max,
+            is_exceeded: true,
+            ..
+        }) => Err(LoadsTooMuch { bytes_max }),
+        _ => Ok(()),
+    }
+}
+
+/// Asks for permission to read an object or a page.
+pub(crate) fn admit() -> Result<(), LoadsTooMuch> {
+    LIMIT.set(LIMIT.get().map(|limit| Limit {
+        is_exceeded: loaded_bytes() - limit.begun_at > limit.bytes_max,
+        ..limit
+    }));
+    check()
+}
+
+/// Counts an object that was read.
+pub(crate) fn note_object(bytes: usize) {
+    OBJECT_BYTES.set(OBJECT_BYTES.get() + bytes);
+}
+
+/// Counts an object that was loaded and then changed, and so stays in memory until the next checkpoint.
+#[inline]
+pub(crate) fn note_pinned(bytes: usize) {
+    if bytes >= PINNED_BYTES_MIN {
+        PINNED_BYTES.set(PINNED_BYTES.get() + bytes as u64);
+    }
+}
+
+/// Returns the size of the large objects that this thread has loaded and changed since the last call. A short record
+/// can fill much memory in this way.
+#[inline]
+pub fn take_pinned_bytes() -> u64 {
+    PINNED_BYTES.take()
+}
