@@ -9,9 +9,17 @@ use thiserror::Error;
 /// for them. In a reply, they follow the code `ERR`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum ProtocolError {
-    /// The count after `*` is not a number, or exceeds [`Limits::args_max`](crate::Limits::args_max).
+    /// The count after `*` is not a number that Redis accepts.
     #[error("Protocol error: invalid multibulk length")]
     InvalidMultibulkLength,
+    /// The count exceeds [`Limits::args_max`](crate::Limits::args_max).
+    #[error(
+        "Protocol error: invalid multibulk length: a command can have at most {args_max} arguments here; split it"
+    )]
+    TooManyArguments {
+        /// The limit.
+        args_max: usize,
+    },
     /// Too many arguments from an unauthenticated client.
     #[error("Protocol error: unauthenticated multibulk length")]
     UnauthenticatedMultibulkLength,

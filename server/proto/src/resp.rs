@@ -48,6 +48,10 @@ fn parse_array(buf: &[u8], limits: &Limits, args: &mut Args) -> Result<Parsed, P
         Header::Value { .. } if limits.unauthenticated => {
             return Err(ProtocolError::UnauthenticatedMultibulkLength);
         }
+        Header::Value { value, .. } if i32::try_from(value).is_ok() => {
+            let args_max = limits.args_max;
+            return Err(ProtocolError::TooManyArguments { args_max });
+        }
         Header::Value { .. } | Header::Invalid => {
             return Err(ProtocolError::InvalidMultibulkLength);
         }

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use tandem_lock::RwLock;
 use tandem_merge::record::RECORD_BYTES_MAX;
+use tandem_store::loading::LoadLimits;
 
 const MACHINE_FILE: &str = "/proc/meminfo";
 
@@ -110,10 +111,38 @@ pub fn disable_huge_pages(is_disabled: bool) {
 }
 
 /// Returns the limit for the request or the waiting replies of a client: half of the budget, but
-/// enough for the largest value.
+/// enough for the largest value if the memory can hold that.
 pub fn client_bytes(total: u64) -> u64 {
     const LARGEST_VALUE: u64 = RECORD_BYTES_MAX as u64 + (16 << 20);
-    (total / 2).max(LARGEST_VALUE)
+    (total / 2).max(LARGEST_VALUE.min(AVAILABLE.read().bytes / 3))
+}
+
+/// Returns the largest number of arguments of a command.
+pub fn arguments_max() -> usize {
+    (AVAILABLE.read().bytes / 256).clamp(1 << 20, i32::MAX as u64) as usize
+}
+
+/// Returns the limit for each of: the keys that a client watches, those that it waits for, the prefixes that it tracks,
+/// and the tracked keys of all clients.
+pub fn name_bytes_max() -> usize {
+    (AVAILABLE.read().bytes / 16) as usize
+}
+
+/// Returns how much may be loaded from the disk, if `unused` bytes of the budget are free. A command needs about twice
+/// that again for its reply, beside a full budget.
+pub fn load_limits(total: u64, unused: u64) -> LoadLimits {
+    let available = AVAILABLE.read().bytes;
+    LoadLimits {
+        key_bytes: (available / 3) as usize,
+        keys_bytes: (available / 6).min(total.max(RECORD_BYTES_MAX as u64)) as usize,
+        room_bytes: (unused + total / 8) as usize,
+    }
+}
+
+/// Returns the limit for each of: the loaded scripts, the scripts of `EVAL`, the libraries of functions, and the users.
+/// Those that are stored are in memory several times, and a shard receives each kind in one record.
+pub fn definition_bytes_max() -> usize {
+    (AVAILABLE.read().bytes as usize / 16).min(RECORD_BYTES_MAX / 2)
 }
 
 /// Returns the size of the block cache.

@@ -124,8 +124,14 @@ impl<'a> Hello<'a> {
     }
 }
 
-/// Rejects characters that separate fields and lines of `CLIENT LIST`.
+/// Rejects a long text, and characters that separate fields and lines of `CLIENT LIST`.
 pub(crate) fn check_text(text: &[u8], what: &str) -> Result<(), String> {
+    const BYTES_MAX: usize = 4 << 10;
+    if text.len() > BYTES_MAX {
+        return Err(format!(
+            "ERR {what} cannot be longer than {BYTES_MAX} bytes; shorten the value"
+        ));
+    }
     if text.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
         return Ok(());
     }

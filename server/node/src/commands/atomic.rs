@@ -32,14 +32,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use step::{copy_step, events_of};
-use tandem_execute::{Env, execute};
+use tandem_execute::{Env, execute, needs_only_outlines};
 use tandem_instance::base::publication::Topic;
 use tandem_merge::record::TooLarge;
 use tandem_merge::{Draft, EffectWriter};
 use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandId, Mode, Rules};
 use tandem_proto::reply::{Protocol, Reply};
-use tandem_store::{Locked, LockedView, StoreError};
+use tandem_store::{Locked, LockedView, StoreError, loading};
 
 /// Outcome of an atomic run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -134,7 +134,10 @@ pub(super) fn run(
                 outbox: Vec::new(),
                 is_transaction,
             };
-            running.run_all(steps, &answers, run_script, reply)?;
+            let limits = views.iter().map(LockedView::keys_load_bytes_max);
+            let run_all = || running.run_all(steps, &answers, run_script, reply);
+            loading::within(limits.min().unwrap_or(usize::MAX), run_all)
+                .map_err(StoreError::from)??;
             Ok(Some((
                 finish(running.drafts, &mut running.turn.effects),
                 running.outbox,
@@ -208,11 +211,10 @@ fn lock<'s>(
         let database = database(server, number)?;
         let locked = if need.whole {
             let mut locked = database.lock_all(turn.now);
+            // This comes first, because it may unload other keys.
+            locked.load_first(&need.keys)?;
             if need.flushed {
                 locked.load_contributors()?;
-            }
-            for key in &need.keys {
-                locked.load(key)?;
             }
             locked
         } else {
@@ -351,8 +353,9 @@ impl AtomicRun<'_, '_, '_, '_> {
         }
     }
 
-    /// Fails the whole run if a step's changes do not fit in a record.
+    /// Fails the whole run if a step's changes do not fit in a record, or its keys not in memory.
     fn check_size(&self) -> Result<(), Stop> {
+        loading::check().map_err(StoreError::from)?;
         match self.drafts.iter().find_map(|(_, draft)| draft.refused()) {
             Some(TooLarge { bytes }) => Err(StoreError::TooLarge { bytes }.into()),
             None => Ok(()),
@@ -380,8 +383,23 @@ impl AtomicRun<'_, '_, '_, '_> {
         ran
     }
 
-    /// Runs a command and collects its keyspace events.
+    /// Runs a command, which loads no value that it does not need.
     fn run_step(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
+        let view = view_of(self.views, step.database);
+        let Some(view) = view.filter(|_| needs_only_outlines(step.spec.id, step.args)) else {
+            return self.run_and_collect(step, reply);
+        };
+        view.show_outlines(true);
+        let ran = self.run_and_collect(step, reply);
+        view.show_outlines(false);
+        if let Some(draft) = self.drafts.get(step.database) {
+            draft.forget_lookups();
+        }
+        ran
+    }
+
+    /// Runs a command and collects its keyspace events.
+    fn run_and_collect(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
         self.check_size()?;
         if self.session.caching.tracking.is_some() && caching::reads(step.spec) {
             caching::remember(self.server, self.session, step.spec.keys_in(step.args));

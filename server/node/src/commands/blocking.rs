@@ -1,7 +1,7 @@
 //! `BLPOP`, `BZPOPMIN` and similar commands: run at once if a key has content, and block otherwise.
 
 use super::context::Context;
-use super::data::{note, run_on};
+use super::data::{note, run_on, snapshot};
 use super::flow::{Flow, Wait};
 use super::resolve::database;
 use super::step::Step;
@@ -9,6 +9,7 @@ use super::waiters::serve_waiting;
 use crate::notify::blocked::BlockedRequest;
 use crate::notify::keyspace_events::Ran;
 use crate::notify::unblock::{fails_on_removal, is_nothing};
+use crate::state::session::names::{check_names, size_of_names};
 use std::sync::Arc;
 use std::time::Instant;
 use tandem_execute::{may_wait, time_limit, time_to_retry, waiting_args};
@@ -32,10 +33,9 @@ pub(super) fn run(
     let notifier = &server.frontend.notifier;
     let start = reply.written().len();
     let before = locked.read(|view| {
-        let before = notifier.snapshot(spec, args, view);
-        run_on(view, spec, args, reply, turn);
-        before
-    })?;
+        let before = snapshot(notifier, step, view)?;
+        run_on(view, spec, args, reply, turn).map(|_| before)
+    })??;
     let waits = is_nothing(&reply.written()[start..]) && may_wait(spec, args);
     // XREADGROUP creates its consumer even if it has to wait.
     if (!waits || spec.id == CommandId::XReadGroup)
@@ -57,6 +57,13 @@ pub(super) fn run(
         return Ok(Flow::Next);
     }
     reply.rewind(start);
+    let name_bytes = size_of_names(spec.keys_in(args), 3);
+    if let Err(refusal) = check_names(name_bytes, "awaited keys", "wait for fewer keys") {
+        reply.refusal(&refusal);
+        serve_waiting(server, database, locked, turn);
+        return Ok(Flow::Next);
+    }
+    session.name_bytes.awaited = name_bytes;
     let mut waiting = locked.read(|view| waiting_args(spec, args, &view.draft()))?;
     let retry = locked.read(|view| time_to_retry(spec, args, &view.draft(), turn.wall_ms))?;
     if !server.names.is_empty() {

@@ -3,6 +3,7 @@
 use crate::notify::tracking::{Mailbox, Mode, Tracking, set_writer};
 use crate::state::server::Server;
 use crate::state::session::Session;
+use crate::state::session::names::{check_names, size_of_names};
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
@@ -70,10 +71,17 @@ pub(super) fn set_tracking(
     if !switch.eq_ignore_ascii_case(b"on") {
         return Err(Refusal::SYNTAX);
     }
+    let mut name_bytes = size_of_names(prefixes.iter().copied(), 2);
     if let Some(before) = &session.caching.tracking {
+        name_bytes += size_of_names(before.prefixes.iter().map(Vec::as_slice), 2);
         check_switch(before.mode, tracking.mode)?;
         tracking.prefixes.clone_from(&before.prefixes);
     }
+    check_names(
+        name_bytes,
+        "tracked prefixes",
+        "track fewer or shorter ones",
+    )?;
     match (tracking.mode, prefixes.is_empty()) {
         (Mode::Broadcast, true) => tracking.prefixes = BTreeSet::from([Vec::new()]),
         (Mode::Broadcast, false) => add_prefixes(&mut tracking.prefixes, &prefixes)?,
@@ -84,6 +92,7 @@ pub(super) fn set_tracking(
             ));
         }
     }
+    session.name_bytes.prefixes = name_bytes;
     server.track_changes();
     session.set_tracking(server, Some(Arc::new(tracking)));
     Ok(())

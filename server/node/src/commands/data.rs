@@ -5,18 +5,21 @@ use super::memory;
 use super::resolve::{OUT_OF_RANGE, Transfer, database};
 use super::step::Step;
 use super::waiters::serve_waiting;
-use crate::notify::keyspace_events::{Ran, transfer};
+use crate::notify::keyspace_events::{KeyStates, Notifier, Ran, transfer};
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tandem_execute::{CopyRequest, Env, LargeGroup, copy_across, execute, fast, keys_by_content};
+use tandem_execute::{
+    CopyRequest, Env, LargeGroup, copy_across, execute, fast, keys_by_content, needs_only_outlines,
+};
 use tandem_merge::{EffectWriter, Stamp};
 use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandId, CommandSpec};
 use tandem_proto::reply::Reply;
 use tandem_store::hash::hash_key;
+use tandem_store::loading::{self, LoadsTooMuch};
 use tandem_store::{Access, Database, Locked, LockedView, Receipt, StoreError};
 
 /// Number of bytes read or written above which a command does not count as quick.
@@ -92,15 +95,18 @@ pub(super) fn run(
             turn.timing.is_quick = is_small && !locked.has_waited();
         } else if matches!(spec.id, CommandId::Move | CommandId::XGroup) || locked.is_unread() {
             // The command also locks a key in another database, may write several records, or needs the value.
-            return false;
+            return Ok(false);
         } else {
             let mut draft = view.draft();
-            execute(spec, args, &mut draft, &mut env, reply);
+            let bytes_max = database.cells.key_load_bytes_max();
+            loading::within(bytes_max, || {
+                execute(spec, args, &mut draft, &mut env, reply)
+            })?;
             has_only_repeats = draft.has_only_repeats();
             draft.finish(effects);
         }
-        true
-    })?;
+        Ok::<_, LoadsTooMuch>(true)
+    })??;
     if !has_run {
         drop(locked);
         return several(context, database, step, reply);
@@ -171,16 +177,13 @@ fn lock_by_content<'d>(
     let mut named: Vec<Vec<u8>> = Vec::new();
     loop {
         let now = locked.now();
-        let more = locked.read(|view| keys_by_content(spec, args, &view.draft()))?;
+        let find = || locked.read(|view| keys_by_content(spec, args, &view.draft()));
+        let more = loading::within(database.cells.key_load_bytes_max(), find)??;
         let Some(more) = more else {
             drop(locked);
             return Ok(database.lock_all(now));
         };
-        let mut are_locked = true;
-        for key in &more {
-            are_locked &= locked.reach(key)?;
-        }
-        if are_locked {
+        if locked.reach_all(&more)? {
             return Ok(locked);
         }
         // The contents may change meanwhile. Keys that were found before remain locked, so that the
@@ -200,7 +203,7 @@ pub(super) fn run_on(
     args: &[&[u8]],
     reply: &mut Reply<'_>,
     turn: &mut Turn,
-) -> bool {
+) -> Result<bool, LoadsTooMuch> {
     turn.effects.clear();
     let (now, mut draft) = (view.now(), view.draft());
     let random = &mut turn.random;
@@ -213,10 +216,24 @@ pub(super) fn run_on(
         style: turn.style,
         random: &mut draw,
     };
-    execute(spec, args, &mut draft, &mut env, reply);
+    let bytes_max = view.keys_load_bytes_max();
+    loading::within(bytes_max, || {
+        execute(spec, args, &mut draft, &mut env, reply)
+    })?;
     let has_only_repeats = draft.has_only_repeats();
     draft.finish(&mut turn.effects);
-    !turn.effects.is_empty() && !has_only_repeats
+    Ok(!turn.effects.is_empty() && !has_only_repeats)
+}
+
+/// Returns the state of the keys for keyspace events, within the limit of the command.
+pub(super) fn snapshot(
+    notifier: &Notifier,
+    Step { spec, args, .. }: Step<'_>,
+    view: &LockedView<'_, '_>,
+) -> Result<Option<KeyStates>, LoadsTooMuch> {
+    loading::within(view.keys_load_bytes_max(), || {
+        notifier.snapshot(spec, args, view)
+    })
 }
 
 fn several(
@@ -245,14 +262,15 @@ fn several(
     let mut locked = lock_by_content(database, locked, spec, args)?;
     let notifier = &server.frontend.notifier;
     let mut has_changed = true;
+    locked.show_outlines(needs_only_outlines(spec.id, args));
     let (before, large) = locked.read(|view| {
-        let before = notifier.snapshot(spec, args, view);
+        let before = snapshot(notifier, step, view)?;
         let large = LargeGroup::destroyed_by(spec.id, args, &view.draft());
         if large.is_none() {
-            has_changed = run_on(view, spec, args, reply, turn);
+            has_changed = run_on(view, spec, args, reply, turn)?;
         }
-        (before, large)
-    })?;
+        Ok::<_, LoadsTooMuch>((before, large))
+    })??;
     if let Some(group) = &large {
         destroy_in_parts(database, &mut locked, group, session, turn)?;
         reply.integer(1);
@@ -272,6 +290,7 @@ fn several(
     if let Some(before) = before {
         notifier.publish_if_read(locked.read(|view| ran.events(&before, view)));
     }
+    locked.show_outlines(false);
     serve_waiting(server, database, locked, turn);
     Ok(())
 }

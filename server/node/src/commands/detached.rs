@@ -30,6 +30,7 @@ use tandem_merge::{EffectWriter, Kind, Stamp};
 use tandem_proto::{CommandId, CommandSpec, Group, Protocol, Reply};
 use tandem_store::database::DetachedKeys;
 use tandem_store::hash::hash_key;
+use tandem_store::loading;
 use tandem_store::tree::PageSupply;
 use tandem_store::{Access, Database, Locked, StoreError};
 use tokio::sync::oneshot;
@@ -159,6 +160,11 @@ pub(super) fn run(
         protocol: reply.protocol(),
         reply_bytes_max: reply.bytes_left(),
     };
+    let cells = &database(context.server, step.database)?.cells;
+    let load_bytes_max = match key_indexes(step.spec.id, step.args.len()).len() {
+        1 => cells.key_load_bytes_max(),
+        _ => cells.keys_load_bytes_max(),
+    };
     let (sender, attempted) = oneshot::channel();
     context.session.awaited.detached = Some(Box::new(Detached {
         attempts: attempts + 1,
@@ -168,8 +174,8 @@ pub(super) fn run(
     let server = Arc::clone(context.server);
     Ok(Flow::RetryAfter(Box::pin(async move {
         let _slot = server.read_slots.take(Extent::Key).await;
-        let (outcome, pages) =
-            tokio::task::block_in_place(|| PageSupply::fill(|| attempt.run(&server)));
+        let run = || loading::within(load_bytes_max, || attempt.run(&server))?;
+        let (outcome, pages) = tokio::task::block_in_place(|| PageSupply::fill(run));
         // A lasting error is reported by the attempt under the lock.
         let outcome = outcome.ok().flatten();
         drop(sender.send(Attempted { outcome, pages }));

@@ -100,6 +100,9 @@ fn begin(
     let turn = &mut *context.turn;
     let keys = || step.spec.keys_in(step.args);
     let mut locked = database(server, session.database)?.lock_keys(keys(), turn.now)?;
+    let load_bytes_max = database(server, session.database)?
+        .cells
+        .keys_load_bytes_max();
     let mut watched = Watches::new();
     let mut dumps = Vec::new();
     let mut bytes = 0;
@@ -117,6 +120,10 @@ fn begin(
             }
         };
         bytes += dumped.payload.len();
+        if bytes > load_bytes_max && !dumps.is_empty() {
+            let bytes_max = load_bytes_max;
+            return Err(tandem_store::loading::LoadsTooMuch { bytes_max }.into());
+        }
         if bytes > turn.limits.output.hard_bytes {
             reply.error("ERR the values are larger than client-output-buffer-limit allows; migrate fewer keys at once, or raise it");
             return Ok(Flow::Next);
@@ -164,10 +171,10 @@ fn dump(view: &LockedView<'_, '_>, key: &[u8], turn: &mut Turn) -> Result<Option
     let mut ask = |id: CommandId| {
         let (spec, mut encoded) = (id.spec(), Vec::new());
         let mut reply = Reply::new(&mut encoded, Protocol::Resp2);
-        run_on(view, spec, &[spec.name.as_bytes(), key], &mut reply, turn);
-        decode(&encoded).ok().flatten().map(|(value, _)| value)
+        run_on(view, spec, &[spec.name.as_bytes(), key], &mut reply, turn).map_err(Refusal::err)?;
+        Ok::<_, Refusal>(decode(&encoded).ok().flatten().map(|(value, _)| value))
     };
-    match (ask(CommandId::Dump), ask(CommandId::PTtl)) {
+    match (ask(CommandId::Dump)?, ask(CommandId::PTtl)?) {
         (Some(Value::Null), _) => Ok(None),
         (Some(Value::Bulk(payload)), Some(Value::Integer(ttl_ms))) => Ok(Some(Dumped {
             key: key.to_vec(),

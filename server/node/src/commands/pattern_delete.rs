@@ -159,6 +159,7 @@ fn remove_selected(
     };
     let mut locked =
         database(server, step.database)?.lock_keys(keys.iter().copied(), context.turn.now)?;
+    locked.show_outlines(true);
     let mut args: Vec<&[u8]> = vec![b"del"];
     let mut watched = Watches::new();
     for key in keys {

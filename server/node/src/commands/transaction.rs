@@ -8,8 +8,10 @@ use super::eval::{run_script, whole_database_locks};
 use super::resolve::{database, select};
 use super::script_body::set_limit;
 use super::step::{Request, Step};
+use crate::state::session::names::{check_names, size_of_names};
 use crate::state::session::{Queue, Transaction, Watched};
 use std::collections::btree_map::Entry;
+use std::sync::Arc;
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
@@ -48,7 +50,6 @@ pub(super) fn run(
     step: Step<'_>,
     reply: &mut Reply<'_>,
 ) -> Result<(), StoreError> {
-    let server = context.server;
     let session = &mut *context.session;
     let turn = &mut *context.turn;
     match step.spec.id {
@@ -71,27 +72,52 @@ pub(super) fn run(
         CommandId::Watch if session.transaction.is_some() => {
             reply.error("ERR WATCH inside MULTI is not allowed");
         }
-        CommandId::Watch => {
-            for key in &step.args[1..] {
-                let mut locked = database(server, session.database)?.lock_one(key, turn.now)?;
-                if let Entry::Vacant(entry) =
-                    session.watched.entry((session.database, key.to_vec()))
-                {
-                    entry.insert(Watched {
-                        was_shown: locked.is_shown(key)?,
-                        changed: locked.watch(key),
-                        stay: server.stay_of(session.database),
-                    });
-                }
-            }
-            reply.ok();
-        }
+        CommandId::Watch => watch(context, &step.args[1..], reply)?,
         CommandId::Unwatch => {
             session.watched.clear();
             reply.ok();
         }
         _ => return exec(context, reply),
     }
+    Ok(())
+}
+
+fn watch(
+    context: &mut Context<'_>,
+    keys: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> Result<(), StoreError> {
+    let (server, session) = (context.server, &mut *context.session);
+    let (number, stay) = (session.database, server.stay_of(session.database));
+    if session.watched.is_empty() {
+        session.name_bytes.watched = 0;
+    }
+    for key in keys {
+        let Entry::Vacant(entry) = session.watched.entry((number, key.to_vec())) else {
+            continue;
+        };
+        session.name_bytes.watched += size_of_names([*key], 1);
+        let remedy = "watch fewer keys, and end each watch with EXEC or UNWATCH";
+        if let Err(refusal) = check_names(session.name_bytes.watched, "watched keys", remedy) {
+            // A client that has pipelined its transaction must not have it run unguarded.
+            let changed = Watched {
+                was_shown: false,
+                changed: Arc::new(true.into()),
+                stay,
+            };
+            session.watched = [((number, Vec::new()), changed)].into();
+            session.name_bytes.watched = 0;
+            reply.refusal(&refusal);
+            return Ok(());
+        }
+        let mut locked = database(server, number)?.lock_one(key, context.turn.now)?;
+        entry.insert(Watched {
+            was_shown: locked.is_shown(key)?,
+            changed: locked.watch(key),
+            stay,
+        });
+    }
+    reply.ok();
     Ok(())
 }
 

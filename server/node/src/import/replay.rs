@@ -7,8 +7,8 @@ use crate::state::functions;
 use crate::state::interpreter::{Interpreter, Limit};
 use std::time::{Duration, Instant};
 use tandem_execute::{
-    CopyRequest, FILTER_FULL, copy_across, execute, is_data_command, read_libraries,
-    remove_conditions, replay_on_stream, restore_emptied,
+    CopyRequest, FILTER_FULL, copy_across, execute, is_data_command, needs_only_outlines,
+    read_libraries, remove_conditions, replay_on_stream, restore_emptied,
 };
 use tandem_instance::base::publication::Topic;
 use tandem_instance::base::version::REDIS_VERSION;
@@ -159,8 +159,10 @@ fn write(
     if commands.iter().any(|one| one.spec.id == CommandId::Sort) {
         drop(locked);
         locked = writer.lock_all(database)?;
-        keys.iter().try_for_each(|key| locked.load(key))?;
+        locked.load_first(&keys)?;
     }
+    let needs_no_values = |one: &Command<'_>| needs_only_outlines(one.spec.id, &one.args);
+    locked.show_outlines(commands.iter().all(needs_no_values));
     let written = writer.write(locked, |draft, env| {
         commands.iter().try_for_each(|Command { spec, args }| {
             if let Some((member, score)) = incremented(spec.id, args, draft) {

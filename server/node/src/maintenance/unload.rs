@@ -84,6 +84,10 @@ pub(crate) fn run(server: &Server) {
         let room = budget.min(space.free_bytes.max(ROOM_BYTES_MIN));
         instance.pressure.begin_check(held as u64, room);
         let held = unload(instance, stats, held, target as usize, &mut hand);
+        let limits = memory::load_limits(total, target.saturating_sub(held as u64));
+        for database in instance.store.opened() {
+            database.cells.limit_loads(limits);
+        }
         if target < budget {
             trim::run();
         }

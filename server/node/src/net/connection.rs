@@ -362,7 +362,8 @@ impl Connection {
             .as_ref()
             .map_or(self.output.len(), |_| 0);
         let subscribed = self.session.subscriptions.as_ref();
-        self.input.size() + queued + output + subscribed.map_or(0, |it| it.bytes())
+        let names = (self.session).held_name_bytes(self.hold == Hold::AwaitingReply);
+        self.input.size() + queued + output + names + subscribed.map_or(0, |it| it.bytes())
     }
 
     /// Discards all unsent replies.

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 use tandem_instance::base::inbox::{INBOX, Inbox, Ticket};
+use tandem_instance::base::memory::arguments_max;
 use tandem_instance::base::writes::{Write, WriteStatus};
 use tandem_proto::resp::Limits;
 use tandem_replication::source::direct::DirectLinks;
@@ -97,7 +98,10 @@ impl Worker {
             input: Input::default(),
             batch: Batch::default(),
             turn: Turn::new(counts),
-            limits: Limits::default(),
+            limits: Limits {
+                args_max: arguments_max(),
+                ..Limits::default()
+            },
             housekept: Instant::now(),
             former_clients_until_ms: 0,
             reviewed: 0,

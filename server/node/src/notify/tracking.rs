@@ -18,6 +18,7 @@ use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use tandem_instance::base::memory::name_bytes_max;
 use tandem_lock::{Mutex, RwLock, order};
 use tandem_store::Listener;
 use tandem_store::background::free;
@@ -28,6 +29,10 @@ use tandem_store::hash::{STRIPES, hash_key, stripe_of};
 const EVICTED_BY_READ: usize = 2;
 /// Number of keys above which a cleared table is freed by another thread.
 const FREED_INLINE_MAX: usize = 1000;
+/// Memory of a tracked key besides its name.
+const ENTRY_BYTES: usize = 64;
+/// Size of a stripe up to which the limit need not be looked up.
+const FREE_BYTES: usize = 16 << 10;
 
 thread_local! {
     /// The client with `NOLOOP` whose command this thread runs.
@@ -99,6 +104,8 @@ impl TrackingClients {
 /// Tracked keys of one stripe.
 #[derive(Debug, Default)]
 struct Stripe {
+    /// Memory of the keys.
+    bytes: usize,
     /// Sorted ids of clients, which may have left.
     readers: IndexMap<Box<[u8]>, SmallVec<u64, 2>>,
     /// Total number of these ids.
@@ -179,6 +186,7 @@ impl Tracker {
             let stripe = &mut *self.stripes[stripe_of(hash_key(key))].lock();
             let at = stripe.readers.get_index_of(key).unwrap_or_else(|| {
                 self.key_count.fetch_add(1, Relaxed);
+                stripe.bytes += key.len() + ENTRY_BYTES;
                 stripe.readers.insert_full(key.into(), SmallVec::new()).0
             });
             let readers = &mut stripe.readers[at];
@@ -191,6 +199,9 @@ impl Tracker {
                 readers.retain(|id| clients.by_id.contains_key(id));
             }
             stripe.items += readers.len();
+            while stripe.bytes > FREE_BYTES && stripe.bytes > name_bytes_max() / STRIPES {
+                self.evict_from(stripe, &clients);
+            }
         }
         self.evict(EVICTED_BY_READ);
     }
@@ -200,14 +211,21 @@ impl Tracker {
         while count > 0 && self.key_count.load(Relaxed) > self.keys_max.load(Relaxed) {
             let clients = self.clients.read();
             let mut stripe = self.stripes[fastrand::usize(..STRIPES)].lock();
-            let at = fastrand::usize(..stripe.readers.len().max(1));
-            if let Some((key, readers)) = stripe.readers.swap_remove_index(at) {
-                stripe.items -= readers.len();
-                self.key_count.fetch_sub(1, Relaxed);
-                clients.invalidate(&key, readers);
-                count -= 1;
-            }
+            count -= usize::from(self.evict_from(&mut stripe, &clients));
         }
+    }
+
+    /// Invalidates a random key of a stripe. Returns false if it has none.
+    fn evict_from(&self, stripe: &mut Stripe, clients: &TrackingClients) -> bool {
+        let at = fastrand::usize(..stripe.readers.len().max(1));
+        let Some((key, readers)) = stripe.readers.swap_remove_index(at) else {
+            return false;
+        };
+        stripe.items -= readers.len();
+        stripe.bytes -= key.len() + ENTRY_BYTES;
+        self.key_count.fetch_sub(1, Relaxed);
+        clients.invalidate(&key, readers);
+        true
     }
 
     fn invalidate_readers(&self, clients: &TrackingClients, hash: u64, key: &[u8]) {
@@ -215,14 +233,12 @@ impl Tracker {
         let Some((owned, mut readers)) = stripe.readers.swap_remove_entry(key) else {
             return;
         };
-        match WRITER.get().and_then(|id| readers.binary_search(&id).ok()) {
+        if let Some(at) = WRITER.get().and_then(|id| readers.binary_search(&id).ok()) {
             // The writer is not notified, so it may keep the key in its cache.
-            Some(at) => drop(
-                stripe
-                    .readers
-                    .insert(owned, readers.drain(at..=at).collect()),
-            ),
-            None => drop(self.key_count.fetch_sub(1, Relaxed)),
+            (stripe.readers).insert(owned, readers.drain(at..=at).collect());
+        } else {
+            stripe.bytes -= key.len() + ENTRY_BYTES;
+            self.key_count.fetch_sub(1, Relaxed);
         }
         stripe.items -= readers.len();
         clients.invalidate(key, readers);

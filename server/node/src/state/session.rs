@@ -1,5 +1,6 @@
 //! Session of a client: identity, selected database, transaction and subscriptions.
 
+pub(crate) mod names;
 mod parts;
 mod queue;
 
@@ -56,6 +57,7 @@ pub struct Session {
     pub is_no_touch: bool,
     pub transaction: Option<Transaction>,
     pub watched: Watches,
+    pub(crate) name_bytes: names::NameBytes,
     /// Set only between the two runs of one `MIGRATE`.
     pub migration: Option<Box<Migration>>,
     pub moving: Option<Box<Moving>>,
@@ -121,6 +123,7 @@ impl Session {
             is_no_touch: false,
             transaction: None,
             watched: Watches::new(),
+            name_bytes: names::NameBytes::default(),
             migration: None,
             moving: None,
             subscriptions: None,
@@ -205,6 +208,16 @@ impl Session {
             self.numbered_at = version;
             self.renumber(numberings.current());
         }
+    }
+
+    /// Returns the memory of the names that the client has left in the server. `is_waiting` says that its last command
+    /// has not ended.
+    #[inline]
+    pub(crate) fn held_name_bytes(&self, is_waiting: bool) -> usize {
+        let sizes = self.name_bytes;
+        usize::from(!self.watched.is_empty()) * sizes.watched
+            + usize::from(is_waiting) * sizes.awaited
+            + usize::from(self.caching.tracking.is_some()) * sizes.prefixes
     }
 
     /// Moves the selection and the watches. A watched key counts as changed if it exists in either database.
@@ -330,6 +343,7 @@ impl Session {
     /// Notes the start of a command.
     #[inline]
     pub fn begin_command(&mut self) {
+        self.name_bytes.awaited = 0;
         self.activity.is_postponed = false;
         if self.activity.replies == Replies::SkipNext {
             self.activity.replies = Replies::Skipping;
@@ -383,6 +397,7 @@ impl Session {
             caching: self.caching.clone(),
             transaction: None,
             watched: Watches::new(),
+            name_bytes: names::NameBytes::default(),
             migration: None,
             moving: None,
             subscriptions: None,

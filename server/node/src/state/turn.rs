@@ -12,6 +12,7 @@ use tandem_instance::patience::{Patience, Replacement, Stake};
 use tandem_link::quorum::Gate;
 use tandem_merge::{Concurrency, EffectWriter, Stamp};
 use tandem_proto::StoredDatabase;
+use tandem_store::loading::take_pinned_bytes;
 use tandem_store::{Lsn, Receipt};
 
 /// Limits of replies that wait for a client (`client-output-buffer-limit`).
@@ -206,7 +207,7 @@ impl Turn {
     /// Notes a write, so that the log is written up to it at the end of the turn.
     #[inline]
     pub fn wrote(&mut self, database: StoredDatabase, receipt: &Receipt) {
-        self.allowance.spend(receipt.bytes);
+        self.allowance.spend(receipt.bytes + take_pinned_bytes());
         let at = &mut self.touched_at[usize::from(database.0 as u8)];
         match self.touched.get_mut(usize::from(*at)) {
             Some((number, lsn)) if *number == database => *lsn = (*lsn).max(receipt.lsn),

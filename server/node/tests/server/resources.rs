@@ -2,6 +2,7 @@
 
 mod budget;
 mod clients;
+mod cold_keys;
 mod counting;
 mod descriptors;
 mod large_values;

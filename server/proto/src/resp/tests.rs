@@ -108,7 +108,14 @@ fn bad_requests_get_the_errors_of_redis() {
         (b"*-0\r\n", "Protocol error: invalid multibulk length"),
         (b"*-\r\n", "Protocol error: invalid multibulk length"),
         (b"*1\rx", "Protocol error: invalid multibulk length"),
-        (b"*1048577\r\n", "Protocol error: invalid multibulk length"),
+        (
+            b"*2147483648\r\n",
+            "Protocol error: invalid multibulk length",
+        ),
+        (
+            b"*1048577\r\n",
+            "Protocol error: invalid multibulk length: a command can have at most 1048576 arguments here; split it",
+        ),
         (
             b"*9999999999999999999",
             "Protocol error: invalid multibulk length",

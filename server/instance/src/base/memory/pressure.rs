@@ -4,6 +4,7 @@ use crate::base::token_bucket::{Position, TokenBucket};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tandem_lock::{Condvar, Mutex};
+use tandem_store::loading::take_pinned_bytes;
 
 /// Fraction of the budget that, once written, triggers an immediate memory check.
 const CHECK_PART: u64 = 16;
@@ -123,6 +124,7 @@ impl Pressure {
 
     /// Records a write, and pauses the calling thread if writers are throttled. Not for I/O threads.
     pub fn wrote(&self, bytes: u64) {
+        let bytes = bytes + take_pinned_bytes();
         let is_low = self.rate.load(Ordering::Relaxed) < LOW_RATE;
         let pause_max = if is_low { PAUSE_MAX } else { LINK_PAUSE_MAX };
         if let Some(debt) = self.charge_up_to(bytes, pause_max) {

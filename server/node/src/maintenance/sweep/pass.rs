@@ -350,9 +350,22 @@ impl ExpiryPass<'_> {
         Ok(())
     }
 
-    /// Removes those keys that are still expired or empty, with one record.
-    fn remove(&self, keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
-        let mut locked = self.database.lock_keys(keys.iter().copied(), self.now)?;
+    /// Removes those keys that are still expired or empty, with one record unless they are large.
+    fn remove(&self, mut keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
+        while !keys.is_empty() {
+            let (locked, count) = self.database.lock_first(keys, self.now)?;
+            self.remove_locked(locked, &keys[..count], swept)?;
+            keys = &keys[count..];
+        }
+        Ok(())
+    }
+
+    fn remove_locked(
+        &self,
+        mut locked: tandem_store::Locked<'_>,
+        keys: &[&[u8]],
+        swept: &mut SweepResult,
+    ) -> Result<(), StoreError> {
         let now = locked.now();
         let mut effects = EffectWriter::default();
         let mut expired = Vec::new();
