@@ -1,6 +1,7 @@
 //! Background tasks: unloading, eviction, checkpoints, compaction, purging, expiry, heartbeats and the scrub.
 
 mod cache;
+mod cache_guard;
 pub(crate) mod compaction;
 mod indexer;
 pub mod log_space;

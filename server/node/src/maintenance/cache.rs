@@ -8,13 +8,13 @@
 //! data   ── bound: the first master evicts ── +1/16: the second ── +1/12: the third ── +1/8: writers slow down
 //! ```
 
+use super::cache_guard::{BUDGET_PER_KEY, Facts, Guard};
 use super::indexer::{Indexer, fit_samples};
 use crate::notify::keyspace_events::{Event, KeyEvent};
 use crate::notify::unblock::serve_ready;
-use crate::state::eviction::{totals, writable};
+use crate::state::eviction::{PolicyState, key_counts, totals, writable};
 use crate::state::server::Server;
 use std::cmp::Reverse;
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tandem_config::{Eviction, EvictionOrder, EvictionPolicy};
@@ -28,15 +28,13 @@ use tandem_link::quorum::Gate;
 use tandem_merge::Stamp;
 use tandem_proto::status::LinkState;
 use tandem_proto::{ServerId, StoredDatabase};
+use tandem_store::StoreError;
 use tandem_store::usage::{Counting, Coverage, KeyUse, Totals};
-use tandem_store::{Database, StoreError};
 
 /// Time after which a round starts no more work.
 const ROUND: Duration = Duration::from_millis(10);
 /// Largest number of keys that one record removes.
 const BATCH_KEYS: usize = 64;
-/// Bytes of the memory budget per key. The index then takes less than half of the budget.
-const BUDGET_PER_KEY: u64 = 128;
 /// Time for which a master leaves an excess to the first master. Also the shortest pause after a link has connected.
 const GRACE_TIME: Duration = Duration::from_secs(1);
 /// Longest time for which the backlog of a link delays eviction.
@@ -122,8 +120,9 @@ pub(super) struct Cache<'s> {
     behind_since: Option<Instant>,
     shared: Instant,
     indexer: Indexer<'s>,
-    /// Whether the warning that `maxmemory-policy` is not applied was logged.
-    has_warned: bool,
+    /// Number of full resyncs as of the last round; `None` while one is running.
+    full_resyncs: Option<u64>,
+    guard: Guard<'s>,
     failures: LogLimiter,
 }
 
@@ -136,7 +135,8 @@ impl<'s> Cache<'s> {
             behind_since: None,
             shared: Instant::now(),
             indexer: Indexer::new(&server.instance),
-            has_warned: false,
+            full_resyncs: Some(0),
+            guard: Guard::new(&server.instance),
             failures: LogLimiter::new(),
         }
     }
@@ -153,17 +153,20 @@ impl<'s> Cache<'s> {
         let order = limits.as_ref().and_then(|it| it.eviction.policy.order());
         let counts_reads = order.is_some_and(|order| order != EvictionOrder::Lrm);
         state.counts_reads.store(counts_reads, Ordering::Relaxed);
+        let is_measuring = *state.policy.lock() == PolicyState::Measuring;
         let Some(limits) = limits else {
             state.is_full.store(false, Ordering::Relaxed);
             state.data_bytes.store(0, Ordering::Relaxed);
-            return Round::default();
+            return Round {
+                has_work: is_measuring,
+                ..Round::default()
+            };
         };
         if coverage == Coverage::Sample {
             fit_samples(store, limits.eviction.maxdata);
         } else {
             self.share_uses();
         }
-        self.watch_links();
         let has_work = self.work(&limits).unwrap_or_else(|error| {
             if let Some(omitted) = self.failures.admit() {
                 let error = &error as &dyn std::error::Error;
@@ -184,7 +187,7 @@ impl<'s> Cache<'s> {
         let lag = ((fill - 1.125) * 4.0).clamp(0.0, 1.0);
         Round {
             index_bytes: all.index_bytes,
-            has_work,
+            has_work: has_work || is_measuring,
             lag: if can_evict && self.may_evict() {
                 lag
             } else {
@@ -193,42 +196,64 @@ impl<'s> Cache<'s> {
         }
     }
 
-    /// Returns the settings; `None` if no index is needed.
+    /// Returns the settings that apply; `None` if no index is needed.
     fn limits(&mut self) -> Option<Limits> {
-        let instance = &self.server.instance;
-        let (eviction, maxmemory) = {
+        let (state, instance) = (&self.server.eviction, &self.server.instance);
+        // Taken first, so that the settings are not older.
+        let keys_at_change = state.keys_at_change.lock().take();
+        let (mut eviction, maxmemory) = {
             let config = instance.config.read();
             (config.eviction, config.maxmemory)
         };
-        let limits = Limits {
-            eviction,
-            bytes: eviction.bound(maxmemory),
-            keys: match eviction.policy {
-                EvictionPolicy::NoEviction => u64::MAX,
-                _ => (memory::total_bytes(maxmemory) / BUDGET_PER_KEY).max(1),
-            },
-        };
-        if eviction.maxdata > 0 {
-            return Some(limits);
-        }
-        eviction.policy.order()?;
-        if !instance.meta().may_evict {
-            if !std::mem::replace(&mut self.has_warned, true) {
-                tracing::warn!(
-                    "`maxmemory-policy` is not applied, because this data was stored without a bound; set `maxdata` \
-                     to the size that should be kept"
-                );
-            }
+        let budget_bytes = memory::total_bytes(maxmemory);
+        let keys_max = (budget_bytes / BUDGET_PER_KEY).max(1);
+        let is_restored = eviction.maxdata == 0 && !instance.meta().may_evict;
+        let policy = if eviction.policy.order().is_none() {
+            self.guard.end();
+            PolicyState::Off
+        } else if is_restored {
+            self.guard.end();
             // The empty message tells replicas and peers that started empty not to evict this data either.
             if let Some(links) = self.server.links() {
                 links.publish(StoredDatabase(0), Topic::ShardChannel, USES_CHANNEL, &[]);
             }
-            return None;
+            PolicyState::Held
+        } else {
+            let has_resynced = self.watch_links();
+            let facts = Facts {
+                maxdata: eviction.maxdata,
+                maxmemory,
+                budget_bytes,
+                is_receiving: !instance.is_writable() || self.behind_since.is_some(),
+                has_resynced,
+                keys_at_change,
+            };
+            self.guard.review(facts, Instant::now() + ROUND)
+        };
+        let former = std::mem::replace(&mut *state.policy.lock(), policy);
+        if policy == PolicyState::Held && former != policy {
+            tracing::warn!(
+                keys_max,
+                "`maxmemory-policy` is not applied, because it would delete much of the data at once; set `maxdata` \
+                 to the size that should be kept, and `maxmemory` to at least 128 bytes for each key"
+            );
         }
+        let is_active = policy == PolicyState::Active;
+        if eviction.maxdata > 0 && !is_active {
+            eviction.policy = EvictionPolicy::NoEviction;
+        }
+        let limits = Limits {
+            eviction,
+            bytes: eviction.bound(if is_active { maxmemory } else { 0 }),
+            keys: match eviction.policy {
+                EvictionPolicy::NoEviction => u64::MAX,
+                _ => keys_max,
+            },
+        };
         // Without a bound, the index only serves `OBJECT`, and nothing would limit its memory.
-        let keys = |one: &Arc<Database>| one.cells.reported_counts().keys.max(0) as u64;
-        let fits = || instance.store.selectable().map(keys).sum::<u64>() <= limits.keys;
-        (limits.bytes.is_some() || fits()).then_some(limits)
+        let keys = || key_counts(instance).into_iter().map(|(_, keys)| keys);
+        let serves_object = || policy != PolicyState::Off && keys().sum::<u64>() <= keys_max;
+        (limits.bytes.is_some() || serves_object()).then_some(limits)
     }
 
     /// Tells replicas and other masters which keys were used here, so that they keep them.
@@ -264,15 +289,16 @@ impl<'s> Cache<'s> {
     }
 
     /// Notes whether a link that has just connected still applies its backlog. Until then, the data can be larger than it
-    /// will be, and keys can have an expiry that was removed long ago.
-    fn watch_links(&mut self) {
+    /// will be, and keys can have an expiry that was removed long ago. Returns whether a full resync has ended.
+    fn watch_links(&mut self) -> bool {
         let links = self.server.links().map_or_default(|links| links.status().0);
         let connections = links
             .iter()
             .map(|link| link.full_resyncs + link.partial_resyncs)
             .sum();
         let is_new = std::mem::replace(&mut self.connections, connections) != connections;
-        if is_new || links.iter().any(|link| link.state == LinkState::FullResync) {
+        let is_resyncing = links.iter().any(|link| link.state == LinkState::FullResync);
+        if is_new || is_resyncing {
             self.behind_since.get_or_insert_with(Instant::now);
         }
         let is_behind = links.iter().any(|link| match link.state {
@@ -281,6 +307,8 @@ impl<'s> Cache<'s> {
         });
         let longest = if is_behind { CATCH_UP_MAX } else { GRACE_TIME };
         self.behind_since.take_if(|since| since.elapsed() > longest);
+        let count = (!is_resyncing).then(|| links.iter().map(|link| link.full_resyncs).sum());
+        std::mem::replace(&mut self.full_resyncs, count) != count && !is_resyncing
     }
 
     /// Whether this instance may remove keys now.

@@ -219,6 +219,8 @@ fn about_memory(server: &Server, out: &mut String) {
     field(out, "memory_available_source", available.file.display());
     let eviction = server.instance.config.read().eviction;
     field(out, "maxmemory_policy", eviction.policy.name());
+    let state = *server.eviction.policy.lock();
+    field(out, "maxmemory_policy_state", state.name());
     field(out, "maxdata", eviction.maxdata);
     let data_bytes = &server.eviction.data_bytes;
     field(out, "used_data", data_bytes.load(Ordering::Relaxed));

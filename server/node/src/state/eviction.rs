@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use tandem_proto::{Code, Refusal};
+use tandem_lock::Mutex;
+use tandem_proto::{Code, Refusal, StoredDatabase};
 use tandem_store::Database;
 use tandem_store::usage::Totals;
 
@@ -14,6 +15,34 @@ static OUT_OF_MEMORY: Refusal = Refusal::fixed(
     Code::Oom,
     "command not allowed when used memory > 'maxmemory'.",
 );
+
+/// Whether the eviction policy applies.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum PolicyState {
+    /// There is no policy.
+    #[default]
+    Off,
+    /// It is not known yet whether the data fits.
+    Measuring,
+    Active,
+    /// It would delete much of the data at once, and is not applied.
+    Held,
+}
+
+impl PolicyState {
+    /// Returns the name in `INFO`.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Off => "off",
+            Self::Measuring => "measuring",
+            Self::Active => "active",
+            Self::Held => "held",
+        }
+    }
+}
+
+/// The number of keys in each database.
+pub(crate) type KeyCounts = Vec<(StoredDatabase, u64)>;
 
 /// The state of a cache.
 #[derive(Debug, Default)]
@@ -27,6 +56,9 @@ pub(crate) struct EvictionState {
     pub(crate) keys_max: AtomicU64,
     /// Size of the data that counts against the bound.
     pub(crate) data_bytes: AtomicU64,
+    pub(crate) policy: Mutex<PolicyState>,
+    /// The keys at the last change of the settings, until the memory thread takes them. Later keys are a cache's own.
+    pub(crate) keys_at_change: Mutex<Option<KeyCounts>>,
 }
 
 /// Error of a command that would add data to a full volume.
@@ -61,6 +93,12 @@ impl EvictionState {
 pub(crate) fn writable(instance: &Instance) -> impl Iterator<Item = &Arc<Database>> {
     let databases = instance.store.selectable();
     databases.filter(|one| one.check_open().is_ok())
+}
+
+/// Counts the keys of all databases.
+pub(crate) fn key_counts(instance: &Instance) -> KeyCounts {
+    let count = |one: &Arc<Database>| (one.number, one.cells.reported_counts().keys.max(0) as u64);
+    instance.store.selectable().map(count).collect()
 }
 
 /// Returns the sums over the keys of some databases.

@@ -279,6 +279,10 @@ impl Server {
     /// Applies changed settings.
     pub fn reconfigured(&self, effect: &tandem_config::Effect) {
         self.retune();
+        if effect.has("maxmemory") || effect.has("maxdata") {
+            let counts = super::eviction::key_counts(&self.instance);
+            *self.eviction.keys_at_change.lock() = Some(counts);
+        }
         self.refresh_link_health();
         self.instance.catalog.standby_changed.notify_one();
         if effect.has("duplication-enabled")

@@ -345,3 +345,71 @@ fn a_quota_limits_bytes_but_not_keys() {
     }
     client.ok(&["SET", "k", "v"]);
 }
+
+fn wait_for_policy(site: &Site, state: &str) {
+    (site.client()).wait_for_info("memory", "maxmemory_policy_state", state);
+}
+
+#[test]
+fn a_policy_deletes_nothing_of_data_beyond_maxmemory_until_maxdata_is_set() {
+    let mut site = Site::start(&["--maxmemory", "2mb"]);
+    fill(&mut site.client(), "k", 0..3_000, &[]);
+    (site.client()).ok(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    wait_for_policy(&site, "held");
+    site.configure(&["--maxmemory", "1mb", "--maxmemory-policy", "allkeys-lru"]);
+    site.restart();
+    wait_for_policy(&site, "held");
+    let mut client = site.client();
+    client.ok(&["CONFIG", "SET", "maxdata", "100mb"]);
+    wait_for_policy(&site, "active");
+    client.ok(&["CONFIG", "SET", "maxdata", "0"]);
+    wait_for_policy(&site, "held");
+    assert_eq!(client.integer(&["DBSIZE"]), 3_000);
+    client.ok(&["CONFIG", "SET", "maxdata", "1mb"]);
+    wait_for_bound(&site);
+}
+
+#[test]
+fn a_cache_evicts_when_maxmemory_is_lowered_also_at_a_restart() {
+    let mut site = Site::start(&["--maxmemory", "8mb"]);
+    fill(&mut site.client(), "k", 0..3_000, &[]);
+    (site.client()).ok(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    wait_for_policy(&site, "active");
+    site.client().ok(&["CONFIG", "SET", "maxmemory", "2mb"]);
+    until("it evicts", || site.client().integer(&["DBSIZE"]) < 2_000);
+    site.configure(&["--maxmemory", "1mb", "--maxmemory-policy", "allkeys-lru"]);
+    site.restart();
+    wait_for_bound(&site);
+}
+
+#[test]
+fn a_lower_budget_deletes_no_keys_within_maxdata() {
+    let site = Site::start(&["--maxmemory-policy", "allkeys-lru", "--maxdata", "1gb"]);
+    let mut client = site.client();
+    let pairs = (0..12_000).flat_map(|n| [format!("k{n}"), "v".to_owned()]);
+    client.ok(&["MSET".to_owned()]
+        .into_iter()
+        .chain(pairs)
+        .collect::<Vec<_>>());
+    wait_for_policy(&site, "active");
+    // A cache with this budget keeps 8,192 keys.
+    client.ok(&["CONFIG", "SET", "maxmemory", "1mb"]);
+    wait_for_policy(&site, "held");
+    assert_eq!(client.integer(&["DBSIZE"]), 12_000);
+}
+
+#[test]
+fn a_promoted_replica_does_not_evict_what_its_primary_has_kept() {
+    let primary = Site::start(&[]);
+    let replica =
+        primary.start_replica(&["--maxmemory", "1mb", "--maxmemory-policy", "allkeys-lru"]);
+    fill(&mut primary.client(), "k", 0..3_000, &[]);
+    converged(&primary, &replica);
+    wait_for_policy(&replica, "held");
+    let mut client = replica.client();
+    client.ok(&["REPLICAOF", "NO", "ONE"]);
+    wait_for_policy(&replica, "held");
+    assert_eq!(client.integer(&["DBSIZE"]), 3_000);
+    client.ok(&["FLUSHALL"]);
+    wait_for_policy(&replica, "active");
+}
