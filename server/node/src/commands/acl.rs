@@ -9,8 +9,9 @@ use crate::auth::hashes;
 use crate::auth::users::Users;
 use crate::state::server::Server;
 use tandem_acl::{DEFAULT_USER, DefaultChannels, Selector, User, is_user_name};
+use tandem_instance::base::memory::definition_bytes_max;
 use tandem_instance::base::random::{random_hex, random_u64};
-use tandem_merge::Draft;
+use tandem_merge::{Draft, Kind};
 use tandem_proto::Refusal;
 use tandem_proto::command::{
     Category, CommandId, Named, lookup, refuse_arity, refuse_subcommand, write_help,
@@ -18,6 +19,11 @@ use tandem_proto::command::{
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{NOT_INTEGER, Reply};
 use tandem_store::{SYSTEM, StoreError};
+
+/// Largest number of rules in a command, and of a user.
+const RULES_MAX: usize = 20_000;
+/// Memory of a user besides its name and rules.
+const USER_BYTES: usize = 512;
 
 pub(super) fn run(
     context: &mut Context<'_>,
@@ -142,7 +148,11 @@ fn set_user(
         ));
     };
     users.check_changeable(text)?;
+    if rules.len() > RULES_MAX {
+        return Err(too_many_rules());
+    }
     let before = users.find_latest(name);
+    let former_rules = before.as_ref().map(|account| account.user.rules());
     let id = match before.as_ref().map(|account| account.source) {
         Some(UserSource::Stored(id)) => id,
         _ => random_u64(),
@@ -151,7 +161,44 @@ fn set_user(
         .map_or_else(|| User::new(channels), |account| account.user.clone())
         .with_rules(rules.iter().copied(), channels)
         .map_err(Refusal::err)?;
+    check_size(name, former_rules.as_deref(), &user.rules(), draft)?;
     hashes::write(draft, name, id, user, rules, channels);
+    Ok(())
+}
+
+fn too_many_rules() -> Refusal {
+    Refusal::err(format_args!(
+        "a user can have at most {RULES_MAX} rules; cover the keys or channels with fewer patterns"
+    ))
+}
+
+/// Fails if the passwords, patterns and selectors of a user grow beyond a limit. Commands do not count, and a user that
+/// does not grow is always accepted, so that access can be revoked.
+fn check_size(
+    name: &[u8],
+    before: Option<&[Vec<u8>]>,
+    after: &[Vec<u8>],
+    draft: &Draft<'_>,
+) -> Result<(), Refusal> {
+    let size = |rules: &[Vec<u8>]| {
+        let adds = |rule: &&Vec<u8>| rule.first().is_some_and(|it| b"#~%&(".contains(it));
+        name.len() + USER_BYTES + rules.iter().filter(adds).map(Vec::len).sum::<usize>()
+    };
+    let growth = size(after).saturating_sub(before.map_or(0, size));
+    if growth == 0 {
+        return Ok(());
+    }
+    if after.len() > RULES_MAX {
+        return Err(too_many_rules());
+    }
+    let count = draft.element_count(hashes::USERS, Kind::Hash);
+    let stored = draft.memory_bytes(hashes::USERS).unwrap_or(0) + count * USER_BYTES;
+    let bytes_max = definition_bytes_max();
+    if stored + growth > bytes_max {
+        return Err(Refusal::err(format_args!(
+            "the users can take at most {bytes_max} bytes; remove unused ones with ACL DELUSER"
+        )));
+    }
     Ok(())
 }
 

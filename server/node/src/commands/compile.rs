@@ -46,11 +46,14 @@ pub(super) fn add(
         interpreter.flushes = flushes;
     }
     let script = Script::parse(body).map_err(Refusal::err)?;
+    if is_loaded {
+        server.scripts.admit(&script)?;
+    }
     let compiled = interpreter.machine.compile(&script);
     compiled.map_err(Refusal::err)?;
     interpreter.report_memory();
     let added = server.scripts.add(script, is_loaded);
-    if !is_loaded && server.scripts.evict() {
+    while !is_loaded && server.scripts.evict() {
         server.stats.evicted_scripts.fetch_add(1, Ordering::Relaxed);
     }
     Ok(added)

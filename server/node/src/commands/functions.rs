@@ -13,6 +13,7 @@ use crate::state::sharing::Edit;
 use crate::state::turn::Turn;
 use std::time::{Duration, Instant};
 use tandem_execute::{dump_libraries, read_libraries};
+use tandem_instance::base::memory::definition_bytes_max;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Refusal;
 use tandem_proto::command::{CommandId, write_help};
@@ -262,6 +263,13 @@ fn check(change: &Change<'_>, present: &Libraries) -> Result<(), Refusal> {
                     return Err(Refusal::err(format_args!("Function {name} already exists")));
                 }
                 all.add_new(library.clone());
+            }
+            let bytes_max = definition_bytes_max();
+            if all.bytes() > bytes_max.max(present.bytes()) {
+                return Err(Refusal::err(format_args!(
+                    "the libraries of functions can take at most {bytes_max} bytes; remove unused ones with FUNCTION \
+                     DELETE"
+                )));
             }
             Ok(())
         }

@@ -64,8 +64,7 @@ fn load(server: &Server, body: &[u8], turn: &mut Turn) -> Result<Arc<KnownScript
     let applied = server.sharing.applied.try_lock().filter(|_| is_group);
     server.define(|edits| {
         let known = add(server, interpreter(turn)?, body, true)?;
-        let digest = known.script.digest.to_vec();
-        let is_listed = |it: &Applied| it.scripts.binary_search(&digest).is_ok();
+        let is_listed = |it: &Applied| it.scripts.contains(&known.script.digest[..]);
         let was_stored = applied.as_deref().is_some_and(is_listed);
         if !was_stored || !edits.is_empty() {
             edits.push(Edit::Script(body.to_vec()));

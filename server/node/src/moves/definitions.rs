@@ -18,7 +18,7 @@ use tandem_proto::reply::Reply;
 use tandem_script::digest;
 use tandem_store::hash::hash_key;
 
-const STAMPS_KEY: &[u8] = b"stamps";
+pub(super) const STAMPS_KEY: &[u8] = b"stamps";
 
 /// The keys of the hashes, in the order of a reply.
 pub(super) const KEYS: [&[u8]; 5] = [
@@ -60,7 +60,7 @@ impl Kind {
         [&[self as u8], name].concat()
     }
 
-    fn has_field(self, field: &[u8]) -> bool {
+    pub(super) fn has_field(self, field: &[u8]) -> bool {
         field.first() == Some(&(self as u8))
     }
 }

@@ -4,19 +4,21 @@
 //! Every shard compares its digest with that of the first shard, and they merge if those differ. A shard that receives
 //! a partition also merges with the old one, which refuses the switch if its definitions have changed since.
 
-use super::definitions::{Definitions, KEYS, Kind};
+use super::definitions::{Definitions, KEYS, Kind, STAMPS_KEY};
 use super::earlier;
 use crate::auth::hashes;
 use crate::state::server::Server;
-use crate::state::sharing::{Applied, Fields, SHARED_SETTINGS, Start};
+use crate::state::sharing::{Applied, Edit, Fields, SHARED_SETTINGS, Start};
 use anyhow::{Context as _, Result, anyhow, ensure};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tandem_config::{Config, Effect};
 use tandem_instance::caller::Caller;
 use tandem_link::shards::{Layout, leave};
-use tandem_merge::Stamp;
+use tandem_merge::Kind::Hash;
+use tandem_merge::{Draft, Stamp};
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::shards::Move;
@@ -24,13 +26,16 @@ use tandem_proto::value::decode;
 use tandem_proto::{Address, ShardId, Value};
 use tandem_replication::pipe::single::Tunnel;
 use tandem_replication::state::shared::Shared;
-use tandem_script::Script;
+use tandem_script::{Script, digest};
 use tandem_store::{Receipt, SYSTEM, StoreError};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
 /// Interval at which an instance looks for changes that other instances have made.
 const PERIOD: Duration = Duration::from_millis(250);
+/// Length of the pause after a round, in multiples of its duration, and its upper limit.
+const PAUSE_FACTOR: u32 = 10;
+const PAUSE_MAX: Duration = Duration::from_secs(1);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for a majority, within the caller's [`CALL_TIMEOUT`].
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -45,10 +50,13 @@ pub(super) async fn run(server: Arc<Server>) {
     let storing = async {
         loop {
             drop(timeout(PERIOD, server.sharing.changed.notified()).await);
+            let begun = Instant::now();
             if !is_current(&server) {
                 block_in_place(|| refresh_or_log(&server));
             }
             stored.notify_one();
+            // Stamps and exchanges cover all definitions, so many changes have to share one.
+            tokio::time::sleep((begun.elapsed() * PAUSE_FACTOR).min(PAUSE_MAX)).await;
         }
     };
     let exchanging = async {
@@ -234,9 +242,9 @@ fn is_current(server: &Server) -> bool {
     !has_changed && !lacks_stamps && server.sharing.edits.lock().is_empty()
 }
 
-/// Runs an [`update`] if anything has changed since the last one. Blocks.
+/// Brings the definitions up to date, if anything has changed since the last time. Blocks.
 fn refresh(server: &Server) -> Result<(), StoreError> {
-    if is_current(server) {
+    if is_current(server) || add_scripts(server)? == Remainder::Nothing {
         return Ok(());
     }
     update(server, |_| {}).map(drop)
@@ -249,9 +257,104 @@ pub(crate) fn refresh_or_log(server: &Server) {
     }
 }
 
+/// The work that [`add_scripts`] has left for an [`update`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Remainder {
+    Nothing,
+    /// All edits are stored, but have no stamps yet.
+    Stamps,
+    Everything,
+}
+
+/// Stores the scripts that were loaded here, and caches those that have arrived. Unlike an [`update`], this reads none
+/// of the other definitions. Blocks.
+fn add_scripts(server: &Server) -> Result<Remainder, StoreError> {
+    let mut applied = server.sharing.applied.lock();
+    let is_stamping = is_stamping(server);
+    let system = server.instance.store.get(SYSTEM);
+    let is_prepared = !applied.watches.is_empty()
+        && applied.was_stamping == is_stamping
+        && !(applied.has_overridden && is_unsharded_primary(server));
+    let Some(system) = system.filter(|_| is_prepared) else {
+        return Ok(Remainder::Everything);
+    };
+    let stores_edits = is_stamping || is_unsharded_primary(server);
+    let mut locked = system.lock_keys(watched_keys(), server.instance.clock.now())?;
+    // If this ends early, an update has to read the changes that are taken here.
+    applied.watches.clear();
+    let has_no_settings = locked.take_written_fields(Kind::Setting.key()) == Some(BTreeSet::new());
+    let has_only_scripts = (locked.take_written_fields(STAMPS_KEY))
+        .is_some_and(|fields| fields.iter().all(|it| Kind::Script.has_field(it)));
+    let arrived = locked.take_written_fields(Kind::Script.key());
+    let Some(mut digests) = arrived.filter(|_| has_no_settings && has_only_scripts) else {
+        return Ok(Remainder::Everything);
+    };
+    let mut edits = server.sharing.edits.lock();
+    let is_needless = |edit: &Edit| !is_stamping && matches!(edit, Edit::Library(_));
+    if !(edits.iter()).all(|edit| matches!(edit, Edit::Script(_)) || is_needless(edit)) {
+        return Ok(Remainder::Everything);
+    }
+    let loaded = std::mem::take(&mut *edits);
+    drop(edits);
+    let mut receipt = None;
+    if stores_edits && locked.own().is_some() {
+        let ((), effects) = locked.draft(|draft| put_scripts(&loaded, &mut digests, draft))?;
+        receipt = locked.commit(&effects)?;
+        locked.take_written_fields(Kind::Script.key());
+    }
+    let bodies: Fields = locked.read(|view| {
+        let draft = view.draft();
+        let body = |name: &[u8]| Some(draft.element(Kind::Script.key(), Hash, name)?.into_owned());
+        (digests
+            .into_iter()
+            .filter_map(|name| body(&name).map(|body| (name, body))))
+        .collect()
+    })?;
+    applied.watches = watched_keys().map(|key| locked.watch(key)).collect();
+    applied.digest.clear();
+    applied.receipt = receipt.or(applied.receipt);
+    drop(locked);
+    let edits = server.sharing.edits.lock();
+    // After a flush, the next update decides which scripts remain.
+    if !edits.iter().any(|edit| matches!(edit, Edit::ScriptFlush)) {
+        cache_scripts(server, bodies.values());
+    }
+    drop(edits);
+    applied.scripts.extend(bodies.into_keys());
+    if receipt.is_some() {
+        system.flush_all()?;
+        server.log_grew();
+    }
+    Ok(if is_stamping {
+        Remainder::Stamps
+    } else {
+        Remainder::Nothing
+    })
+}
+
+/// Writes the scripts among these edits that are not stored yet, and adds the digests of all to `digests`.
+fn put_scripts(edits: &[Edit], digests: &mut BTreeSet<Vec<u8>>, draft: &mut Draft<'_>) {
+    for edit in edits {
+        if let Edit::Script(body) = edit {
+            let (key, name) = (Kind::Script.key(), digest(body));
+            if draft.element(key, Hash, &name).is_none() {
+                draft.put(key, Hash, &name, body);
+            }
+            digests.insert(name.to_vec());
+        }
+    }
+}
+
+/// Returns the keys whose changes are put into effect.
+fn watched_keys() -> impl Iterator<Item = &'static [u8]> {
+    KEYS.into_iter().chain([hashes::DELETED])
+}
+
 /// Stores the edits so far. Returns the record that a reply has to wait for, unless a majority has it. Blocks.
 pub(crate) fn store_edits(server: &Server) -> Option<Receipt> {
-    refresh_or_log(server);
+    if !is_current(server) && !add_scripts(server).is_ok_and(|left| left != Remainder::Everything) {
+        refresh_or_log(server);
+    }
     let receipt = server.sharing.applied.lock().receipt?;
     let system = server.instance.store.get(SYSTEM)?;
     let is_own = system.own() == Some(receipt.dot.origin);
@@ -293,8 +396,7 @@ fn update(
     let Some(system) = instance.store.get(SYSTEM) else {
         return Ok(Definitions::default());
     };
-    let keys = KEYS.into_iter().chain([hashes::DELETED]);
-    let mut locked = system.lock_keys(keys.clone(), now)?;
+    let mut locked = system.lock_keys(watched_keys(), now)?;
     let old = locked.read(|view| Definitions::read(&view.draft()))?;
     let mut new = old.clone();
     if is_unsharded_primary(server) && locked.own().is_some() {
@@ -326,7 +428,11 @@ fn update(
         let ((), effects) = locked.draft(|draft| new.write(&old, draft))?;
         applied.receipt = locked.commit(&effects)?.or(applied.receipt);
     }
-    applied.watches = keys.map(|key| locked.watch(key)).collect();
+    applied.watches = watched_keys().map(|key| locked.watch(key)).collect();
+    for key in [Kind::Script.key(), Kind::Setting.key(), STAMPS_KEY] {
+        locked.take_written_fields(key);
+    }
+    applied.was_stamping = is_stamping;
     applied.digest = if is_stamping {
         new.digest()
     } else {
@@ -350,31 +456,37 @@ fn update(
 fn apply(server: &Server, stored: &Definitions, applied: &mut Applied) -> Effect {
     // The lock is held to the end, so that no command changes them meanwhile.
     let edits = server.sharing.edits.lock();
-    if !edits.is_empty() {
+    if edits.iter().any(Edit::is_replacement) {
         return Effect::default();
     }
-    apply_scripts(server, &stored.scripts, applied);
+    apply_scripts(server, &stored.scripts, &edits, applied);
     apply_settings(server, stored, applied)
 }
 
-fn apply_scripts(server: &Server, scripts: &Fields, applied: &mut Applied) {
-    debug_assert!(applied.scripts.is_sorted(), "they are the keys of a map");
-    for digest in applied
-        .scripts
-        .iter()
-        .filter(|it| !scripts.contains_key(*it))
-    {
-        server.scripts.remove(digest);
+fn apply_scripts(server: &Server, scripts: &Fields, edits: &[Edit], applied: &mut Applied) {
+    let loaded_again: BTreeSet<_> = (edits.iter())
+        .filter_map(|edit| match edit {
+            Edit::Script(body) => Some(digest(body).to_vec()),
+            _ => None,
+        })
+        .collect();
+    for digest in applied.scripts.difference(&loaded_again) {
+        if !scripts.contains_key(digest) {
+            server.scripts.remove(digest);
+        }
     }
     // A replica may have flushed its cache.
     let is_cached = |digest: &[u8]| digest.try_into().is_ok_and(|it| server.scripts.has(it));
-    let is_applied =
-        |digest: &Vec<u8>| applied.scripts.binary_search(digest).is_ok() && is_cached(digest);
+    let is_applied = |digest: &Vec<u8>| applied.scripts.contains(digest) && is_cached(digest);
     let added = scripts.iter().filter(|(digest, _)| !is_applied(digest));
-    for script in added.filter_map(|(_, body)| Script::parse(body).ok()) {
+    cache_scripts(server, added.map(|(_, body)| body));
+    applied.scripts = scripts.keys().cloned().collect();
+}
+
+fn cache_scripts<'b>(server: &Server, bodies: impl Iterator<Item = &'b Vec<u8>>) {
+    for script in bodies.filter_map(|body| Script::parse(body).ok()) {
         server.scripts.add(script, true);
     }
-    applied.scripts = scripts.keys().cloned().collect();
 }
 
 fn apply_settings(server: &Server, stored: &Definitions, applied: &mut Applied) -> Effect {

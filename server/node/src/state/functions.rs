@@ -89,6 +89,14 @@ impl Libraries {
         self.functions.len()
     }
 
+    /// Returns the size that counts towards their limit.
+    pub fn bytes(&self) -> usize {
+        /// Memory of a library or a function besides its code.
+        const ENTRY_BYTES: usize = 256;
+        let code: usize = self.all.values().map(|it| it.library.code.len()).sum();
+        code + ENTRY_BYTES * (self.all.len() + self.functions.len())
+    }
+
     /// Returns a function of `library` whose name another library already uses.
     pub fn taken<'l>(&self, library: &'l Library) -> Option<&'l str> {
         let mut names = library.functions.iter().map(|one| one.name.as_str());

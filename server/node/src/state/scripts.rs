@@ -14,11 +14,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use tandem_instance::base::memory::definition_bytes_max;
 use tandem_lock::{Mutex, RwLock};
+use tandem_proto::Refusal;
 use tandem_script::{Digest, Script};
 
 /// Largest number of cached scripts that came from `EVAL` rather than `SCRIPT LOAD`, as in Redis 7.4.
 const EVALUATED_MAX: usize = 500;
+/// Largest number of scripts that `SCRIPT LOAD` accepts.
+const LOADED_MAX: usize = 100_000;
 
 /// A cached script.
 #[derive(Debug)]
@@ -26,10 +30,39 @@ pub struct KnownScript {
     pub script: Script,
     /// Whether the script has accessed undeclared keys. If so, it locks the whole database up front.
     pub uses_undeclared_keys: AtomicBool,
-    /// Whether `SCRIPT LOAD` added the script, which keeps it until `SCRIPT FLUSH`.
-    is_loaded: AtomicBool,
     /// Logical time of the last run, for eviction.
     used: AtomicU64,
+}
+
+/// Scripts by their digests.
+#[derive(Default)]
+struct Part {
+    scripts: BTreeMap<Digest, Arc<KnownScript>>,
+    /// Size of all bodies.
+    bytes: usize,
+}
+
+impl Part {
+    fn remove(&mut self, digest: &Digest) -> Option<Arc<KnownScript>> {
+        let removed = self.scripts.remove(digest)?;
+        self.bytes -= removed.script.body.len();
+        Some(removed)
+    }
+}
+
+/// The cached scripts. None is in both parts.
+#[derive(Default)]
+struct Known {
+    /// Those of `SCRIPT LOAD`, which stay until `SCRIPT FLUSH`.
+    loaded: Part,
+    evaluated: Part,
+}
+
+impl Known {
+    fn get(&self, digest: &Digest) -> Option<&Arc<KnownScript>> {
+        let loaded = self.loaded.scripts.get(digest);
+        loaded.or_else(|| self.evaluated.scripts.get(digest))
+    }
 }
 
 /// A script that has exceeded the busy threshold.
@@ -52,7 +85,7 @@ type ScriptJob = Box<dyn FnOnce(&mut Turn) + Send>;
 /// The scripts of a server.
 #[derive(Default)]
 pub struct Scripts {
-    known: RwLock<BTreeMap<Digest, Arc<KnownScript>>>,
+    known: RwLock<Known>,
     runs: AtomicU64,
     flushes: AtomicU64,
     busy: Mutex<Option<Arc<BusyScript>>>,
@@ -65,7 +98,7 @@ pub struct Scripts {
 impl std::fmt::Debug for Scripts {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Scripts")
-            .field("known", &self.known.read().len())
+            .field("known", &self.size().0)
             .field("busy", &self.busy)
             .finish_non_exhaustive()
     }
@@ -83,60 +116,80 @@ impl Scripts {
 
     /// Whether a script is known.
     pub fn has(&self, digest: &Digest) -> bool {
-        self.known.read().contains_key(digest)
+        self.known.read().get(digest).is_some()
+    }
+
+    /// Checks that `SCRIPT LOAD` may add a script.
+    pub(crate) fn admit(&self, script: &Script) -> Result<(), Refusal> {
+        let bytes_max = definition_bytes_max();
+        let loaded = &self.known.read().loaded;
+        let fits =
+            loaded.scripts.len() < LOADED_MAX && loaded.bytes + script.body.len() <= bytes_max;
+        if fits || loaded.scripts.contains_key(&script.digest) {
+            return Ok(());
+        }
+        Err(Refusal::err(format_args!(
+            "the loaded scripts have reached their limit of {LOADED_MAX} scripts or {bytes_max} bytes; pass values as \
+             arguments instead of building scripts from them, and remove the old ones with SCRIPT FLUSH"
+        )))
     }
 
     /// Caches a script.
     pub fn add(&self, script: Script, is_loaded: bool) -> Arc<KnownScript> {
         let mut known = self.known.write();
-        if let Some(found) = known.get(&script.digest) {
-            found.is_loaded.fetch_or(is_loaded, Ordering::Relaxed);
+        if let Some(found) = known.loaded.scripts.get(&script.digest) {
             return Arc::clone(found);
         }
-        let added = Arc::new(KnownScript {
-            uses_undeclared_keys: AtomicBool::new(false),
-            is_loaded: AtomicBool::new(is_loaded),
-            used: AtomicU64::new(self.runs.fetch_add(1, Ordering::Relaxed)),
-            script,
+        let added = known.evaluated.remove(&script.digest).unwrap_or_else(|| {
+            Arc::new(KnownScript {
+                uses_undeclared_keys: AtomicBool::new(false),
+                used: AtomicU64::new(self.runs.fetch_add(1, Ordering::Relaxed)),
+                script,
+            })
         });
-        known.insert(added.script.digest, Arc::clone(&added));
+        let part = if is_loaded {
+            &mut known.loaded
+        } else {
+            &mut known.evaluated
+        };
+        part.bytes += added.script.body.len();
+        part.scripts.insert(added.script.digest, Arc::clone(&added));
         added
     }
 
-    /// Removes the least recently used script of `EVAL` if there are too many. Returns whether it did.
+    /// Removes the least recently used script of `EVAL` if they are too many or too large. Returns whether it did.
     pub(crate) fn evict(&self) -> bool {
-        let mut known = self.known.write();
-        let evaluated = known
-            .iter()
-            .filter(|(_, one)| !one.is_loaded.load(Ordering::Relaxed))
-            .map(|(digest, one)| (one.used.load(Ordering::Relaxed), *digest));
-        if evaluated.clone().count() <= EVALUATED_MAX {
+        let bytes_max = definition_bytes_max();
+        let evaluated = &mut self.known.write().evaluated;
+        let count = evaluated.scripts.len();
+        if count <= 1 || (count <= EVALUATED_MAX && evaluated.bytes <= bytes_max) {
             return false;
         }
-        let oldest = evaluated.min();
-        oldest.is_some_and(|(_, digest)| known.remove(&digest).is_some())
+        let all = evaluated.scripts.iter();
+        let oldest = all.map(|(digest, one)| (one.used.load(Ordering::Relaxed), *digest));
+        (oldest.min()).is_some_and(|(_, digest)| evaluated.remove(&digest).is_some())
     }
 
     /// Returns the bodies of the scripts that `SCRIPT LOAD` has added.
     pub(crate) fn loaded(&self) -> Vec<Vec<u8>> {
         let known = self.known.read();
-        let loaded = known
-            .values()
-            .filter(|it| it.is_loaded.load(Ordering::Relaxed));
+        let loaded = known.loaded.scripts.values();
         loaded.map(|it| it.script.body.clone()).collect()
     }
 
     /// Removes one script.
     pub(crate) fn remove(&self, digest: &[u8]) {
         if let Ok(digest) = Digest::try_from(digest) {
-            self.known.write().remove(&digest);
+            let mut known = self.known.write();
+            known.loaded.remove(&digest);
+            known.evaluated.remove(&digest);
         }
         self.flushes.fetch_add(1, Ordering::Relaxed);
     }
 
     /// Empties the cache.
     pub fn flush(&self) {
-        self.known.write().clear();
+        *self.known.write() = Known::default();
         self.flushes.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -147,9 +200,9 @@ impl Scripts {
 
     /// Returns the number of cached scripts and their total size in bytes.
     pub fn size(&self) -> (usize, usize) {
-        let known = self.known.read();
-        let bytes = known.values().map(|one| one.script.body.len()).sum();
-        (known.len(), bytes)
+        let Known { loaded, evaluated } = &*self.known.read();
+        let count = loaded.scripts.len() + evaluated.scripts.len();
+        (count, loaded.bytes + evaluated.bytes)
     }
 
     /// Sets how long a script may run before other clients get BUSY; zero disables this.

@@ -1,6 +1,6 @@
 //! The changes of definitions that commands have made, on their way to the other instances and shards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -58,6 +58,13 @@ pub(crate) enum Edit {
     Library(String),
 }
 
+impl Edit {
+    /// Whether the stored scripts or settings would undo it until it is stored.
+    pub(crate) fn is_replacement(&self) -> bool {
+        matches!(self, Self::ScriptFlush | Self::Setting(..))
+    }
+}
+
 /// The names and values of one kind of definitions.
 pub(crate) type Fields = BTreeMap<Vec<u8>, Vec<u8>>;
 
@@ -71,7 +78,10 @@ pub(crate) struct Applied {
     pub(crate) watches: Vec<Arc<AtomicBool>>,
     /// Equal in all shards that have the same definitions.
     pub(crate) digest: String,
-    pub(crate) scripts: Vec<Vec<u8>>,
+    /// The digests of the scripts.
+    pub(crate) scripts: BTreeSet<Vec<u8>>,
+    /// Whether this instance has written the stamps.
+    pub(crate) was_stamping: bool,
     /// `None` before the first time.
     pub(crate) start: Option<Start>,
     /// The time of each setting's last change.

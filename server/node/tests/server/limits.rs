@@ -92,3 +92,81 @@ fn idle_connections_are_probed_by_the_kernel() {
         });
     }
 }
+
+#[test]
+#[ignore = "long"]
+fn a_command_can_have_more_than_a_million_arguments() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let members = "$1\r\na\r\n".repeat(1_100_000);
+    client.send(format!("*1100002\r\n$4\r\nSADD\r\n$1\r\ns\r\n{members}").as_bytes());
+    assert_eq!(client.reply(), Value::Integer(1));
+}
+
+#[test]
+fn the_names_of_a_client_count_towards_the_memory_of_all_clients() {
+    let site = Site::start(&["--maxmemory-clients", "1mb"]);
+    let names = |round: usize| (0..100).map(move |n| format!("{:01000}", round * 100 + n));
+    let watch = |round| {
+        ["WATCH".to_owned()]
+            .into_iter()
+            .chain(names(round))
+            .collect()
+    };
+    let track = |round| {
+        let prefixes = names(round).flat_map(|name| ["PREFIX".to_owned(), name]);
+        let head = ["CLIENT", "TRACKING", "ON", "BCAST"].map(String::from);
+        head.into_iter().chain(prefixes).collect()
+    };
+    let commands: [&dyn Fn(usize) -> Vec<String>; 2] = [&watch, &track];
+    for command in commands {
+        let mut client = site.client();
+        let is_closed = |round| {
+            let sent = client.try_ask_line("PING").is_ok() && client.next_reply().is_some();
+            !sent || {
+                client.ask(&command(round));
+                client.next_reply().is_none()
+            }
+        };
+        assert!((0..20).any(is_closed));
+    }
+    let mut client = site.client();
+    let keys = (0..4).flat_map(names);
+    let words = ["BLPOP".to_owned()]
+        .into_iter()
+        .chain(keys)
+        .chain(["0".to_owned()]);
+    client.ask(&words.collect::<Vec<_>>());
+    assert_eq!(client.next_reply(), None);
+}
+
+#[test]
+#[ignore = "long"]
+fn scripts_functions_users_and_client_names_have_limits() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let padding = "x".repeat(4 << 20);
+    let script = |n| ["SCRIPT", "LOAD", &format!("return {n} --{padding}")].map(String::from);
+    let library = |n| {
+        let code =
+            format!("#!lua name=l{n}\nredis.register_function('f{n}', function() end) --{padding}");
+        ["FUNCTION", "LOAD", &code].map(String::from)
+    };
+    for n in 0..7 {
+        client.text(&script(n));
+        client.text(&library(n));
+    }
+    client.fails_saying(&script(7), "SCRIPT FLUSH");
+    client.text(&script(0));
+    client.ok(&["SCRIPT", "FLUSH"]);
+    client.text(&script(7));
+    client.fails_saying(&library(7), "FUNCTION DELETE");
+    client.ok(&["FUNCTION", "DELETE", "l0"]);
+    client.text(&library(7));
+
+    let pattern = format!("~{}", padding.repeat(8));
+    client.fails_saying(&["ACL", "SETUSER", "large", &pattern], "ACL DELUSER");
+    let rules = [&["ACL", "SETUSER", "many"][..], &vec!["on"; 20_001]].concat();
+    client.fails_saying(&rules, "at most 20000 rules");
+    client.fails_saying(&["CLIENT", "SETNAME", &padding[..5_000]], "4096 bytes");
+}

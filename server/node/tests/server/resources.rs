@@ -6,3 +6,4 @@ mod cold_keys;
 mod counting;
 mod descriptors;
 mod large_values;
+mod scripts;
