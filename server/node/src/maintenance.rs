@@ -3,6 +3,7 @@
 mod cache;
 mod cache_guard;
 pub(crate) mod compaction;
+mod conflict_values;
 mod indexer;
 pub mod log_space;
 mod manual_compaction;

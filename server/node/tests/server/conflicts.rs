@@ -17,7 +17,7 @@ fn conflict(key: &str) -> Conflict {
         epoch: Epoch(1),
         incarnation: 2,
         sequence: 3,
-        time_ms: 4,
+        time_ms: 4_000_000_000_000,
         value: Some(Excerpt::of(b"v")),
     };
     Conflict {
@@ -166,4 +166,79 @@ fn a_move_to_another_data_set_is_unfinished_until_the_old_journal_is_gone() {
     wait_for_entries(&site, 1);
     assert_eq!(read(&mut site.client(), "0"), [conflict("new")]);
     assert_eq!(read(&mut primary.client(), "0"), [conflict("new")]);
+}
+
+/// Lets each master of a pair run its lines while the other one is down.
+fn write_apart(one: &mut Site, two: &mut Site, first: &[&str], second: &[&str]) {
+    two.end();
+    for line in first {
+        one.client().call_line(line);
+    }
+    one.end();
+    two.begin();
+    for line in second {
+        two.client().call_line(line);
+    }
+    one.begin();
+}
+
+fn wait_for_values_of(site: &Site, keys: &[&str]) {
+    until(&format!("only {keys:?} have values"), || {
+        let mut entries = read(&mut site.client(), "0");
+        entries.retain(|it| it.loser.value.is_some() || it.winner.value.is_some());
+        entries.sort_by(|a, b| a.key.cmp(&b.key));
+        (entries.iter().map(|it| &it.key[..])).eq(keys.iter().map(|it| it.as_bytes()))
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn values_leave_the_journal_and_its_file_with_their_key() {
+    let (mut one, mut two) = pair(&[]);
+    let first = [
+        "MSET deleted secret expired secret renewed secret",
+        "HSET flushed card secret",
+    ];
+    let second = ["MSET deleted 2 expired 2 renewed 2", "HSET flushed card 2"];
+    write_apart(&mut one, &mut two, &first, &second);
+    wait_for_entries(&one, 4);
+    wait_for_entries(&two, 4);
+    one.client()
+        .expect(&[("DEL deleted", "1"), ("PEXPIRE expired 1", "1")]);
+    wait_for_values_of(&one, &["flushed", "renewed"]);
+    wait_for_values_of(&two, &["flushed", "renewed"]);
+    one.client()
+        .expect(&[("DEL renewed", "1"), ("SET renewed 3", "OK")]);
+    wait_for_values_of(&two, &["flushed"]);
+    one.client().ok(&["FLUSHALL"]);
+    for site in [&one, &two] {
+        wait_for_values_of(site, &[]);
+        until("the file has no values", || {
+            let file = std::fs::read(site.directory().join("conflicts")).unwrap_or_default();
+            !file.is_empty() && !file.windows(6).any(|it| it == b"secret")
+        });
+    }
+    one.restart();
+    assert_eq!(read(&mut one.client(), "0").len(), 4);
+    wait_for_values_of(&one, &[]);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_value_that_lost_to_the_removal_of_its_key_stays_until_it_is_old() {
+    let (mut one, mut two) = pair(&[]);
+    one.client().ok(&["JSON.SET", "document", "$", "{}"]);
+    crate::support::converged(&one, &two);
+    write_apart(
+        &mut one,
+        &mut two,
+        &["JSON.SET document $.a 7"],
+        &["DEL document"],
+    );
+    wait_for_entries(&one, 1);
+    assert_eq!(one.client().integer(&["EXISTS", "document"]), 0);
+    let mut old = conflict("old");
+    (old.loser.time_ms, old.winner.time_ms) = (4, 5);
+    one.database(StoredDatabase(0)).note_conflicts(vec![old]);
+    wait_for_values_of(&one, &["document"]);
 }
