@@ -74,11 +74,27 @@ fn recorded_replies(file: &Path) -> Result<BTreeMap<String, String>> {
     Ok(serde_json::from_slice(&fs::read(file)?)?)
 }
 
+/// Returns a recorded reply of `TANDEM CONFLICTS` without its values, if the journal may have dropped them by now.
+fn aged_conflicts(recorded: &str) -> Option<String> {
+    const AGE_MAX_MS: i64 = 30 * 24 * 3_600_000;
+    let mut words: Vec<&str> = recorded.split(' ').collect();
+    let time_at = words.iter().position(|word| *word == "time-ms")?;
+    let written_ms: i64 = words.get(time_at + 1)?.parse().ok()?;
+    for at in 1..words.len() {
+        match words[at - 1] {
+            "[value" => words[at] = "nil",
+            "length" => words[at] = "0",
+            _ => {}
+        }
+    }
+    (Timestamp::now().as_millisecond() > written_ms + AGE_MAX_MS).then(|| words.join(" "))
+}
+
 fn check_replies(at: Instance, replies: &BTreeMap<String, String>) -> Result<()> {
     for (query, recorded) in replies {
         let found = reply(at, query)?;
         ensure!(
-            found == *recorded,
+            found == *recorded || Some(&found) == aged_conflicts(recorded).as_ref(),
             "`{query}` gives {found}, not {recorded}"
         );
     }

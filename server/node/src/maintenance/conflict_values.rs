@@ -1,13 +1,14 @@
 //! Removes values from the journal of conflicts when their key is gone, and at the latest when they are old.
 //!
-//! Each instance decides by its own data. The entry itself stays, with its key, rule and times.
+//! Each instance decides by its own data. The entry itself stays, with its key, rule and times. A write that
+//! is concurrent with the removal of its key makes the key survive, so a value that loses in this way stays.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_merge::{Dot, Origin};
 use tandem_proto::StoredDatabase;
-use tandem_proto::conflict::{Conflict, Rule, Write};
+use tandem_proto::conflict::{Conflict, Write};
 use tandem_store::hash::hash_key;
 use tandem_store::{Database, End};
 
@@ -17,20 +18,10 @@ const AGE_MAX: Duration = Duration::from_hours(30 * 24);
 /// The stored number of a database, and the hash of a key in it.
 type Key = (u32, u64);
 
-/// What becomes of the values of an entry.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Fate {
-    /// They stay for as long as the key does.
-    WithKey,
-    /// They stay although the key is gone, because its removal is what has overruled them.
-    UntilOld,
-    Omitted,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct ConflictValues {
-    /// By the cursor of the entry. One that is missing was not decided yet.
-    fates: HashMap<u64, Fate>,
+    /// The cursors of the entries whose key was found, and whose end is awaited.
+    awaiting: HashSet<u64>,
     /// The databases in which the end of any key may be awaited.
     databases: HashSet<u32>,
 }
@@ -47,22 +38,18 @@ impl ConflictValues {
         let ends = self.take_ends(instance, &entries.iter().map(|it| key_of(&it.1)).collect());
         let oldest_ms =
             (instance.clock.present().wall_ms).saturating_sub(AGE_MAX.as_millis() as u64);
-        let former = std::mem::take(&mut self.fates);
+        let former = std::mem::take(&mut self.awaiting);
         let mut omitted = Vec::new();
         for (cursor, conflict) in &entries {
-            let fate = match (former.get(cursor), ends.get(&key_of(conflict))) {
-                _ if conflict.loser.time_ms.max(conflict.winner.time_ms) < oldest_ms => {
-                    Some(Fate::Omitted)
-                }
-                (Some(Fate::WithKey), Some(End::Removed)) => Some(Fate::Omitted),
-                (None, _) | (Some(Fate::WithKey), Some(End::Possible)) => {
-                    decide(instance, conflict)
-                }
-                (Some(fate), _) => Some(*fate),
+            let stays = match (former.contains(cursor), ends.get(&key_of(conflict))) {
+                _ if conflict.loser.time_ms.max(conflict.winner.time_ms) < oldest_ms => Some(false),
+                (true, None) => Some(true),
+                (true, Some(End::Removed)) => Some(false),
+                (true, Some(End::Possible)) | (false, _) => await_end(instance, conflict),
             };
-            match fate {
-                Some(Fate::Omitted) => omitted.push(*cursor),
-                Some(fate) => drop(self.fates.insert(*cursor, fate)),
+            match stays {
+                Some(true) => drop(self.awaiting.insert(*cursor)),
+                Some(false) => omitted.push(*cursor),
                 None => {}
             }
         }
@@ -84,27 +71,22 @@ impl ConflictValues {
     }
 }
 
-/// Looks the key up, and awaits its end if it exists. Returns `None` if that has to be tried again.
-fn decide(instance: &Instance, conflict: &Conflict) -> Option<Fate> {
+/// Returns whether the key exists, and then awaits its end. Returns `None` if that has to be tried again.
+fn await_end(instance: &Instance, conflict: &Conflict) -> Option<bool> {
     let database = instance.store.get(StoredDatabase(conflict.database))?;
     // An entry from a linked instance can arrive before the writes that create its key.
     if !has_write(database, &conflict.loser) || !has_write(database, &conflict.winner) {
         return None;
     }
     let mut locked = (database.lock_one(&conflict.key, instance.clock.now())).ok()?;
-    if locked.is_shown(&conflict.key).ok()? {
+    let exists = locked.is_shown(&conflict.key).ok()?;
+    if exists {
         locked.await_end(&conflict.key);
-        return Some(Fate::WithKey);
     }
-    let has_lost_to_removal =
-        conflict.rule == Rule::ReplacedParent && conflict.winner.value.is_none();
-    Some(if has_lost_to_removal {
-        Fate::UntilOld
-    } else {
-        Fate::Omitted
-    })
+    Some(exists)
 }
 
+/// Whether the database holds a write, or the write is unknown.
 fn has_write(database: &Database, write: &Write) -> bool {
     let origin = Origin {
         server_id: write.server_id,
@@ -113,5 +95,5 @@ fn has_write(database: &Database, write: &Write) -> bool {
     };
     let (commit, sequence) = (database.commit(), write.sequence);
     let index = commit.history.origins.get(&origin);
-    index.is_some_and(|origin| commit.history.vv.covers(Dot { origin, sequence }))
+    sequence == 0 || index.is_some_and(|origin| commit.history.vv.covers(Dot { origin, sequence }))
 }

@@ -227,16 +227,16 @@ fn values_leave_the_journal_and_its_file_with_their_key() {
 #[ignore = "long"]
 fn a_value_that_lost_to_the_removal_of_its_key_stays_until_it_is_old() {
     let (mut one, mut two) = pair(&[]);
-    one.client().ok(&["JSON.SET", "document", "$", "{}"]);
+    one.client()
+        .ok(&["JSON.SET", "document", "$", r#"{"a":{"b":1}}"#]);
     crate::support::converged(&one, &two);
     write_apart(
         &mut one,
         &mut two,
-        &["JSON.SET document $.a 7"],
+        &["JSON.SET document $.a.b 7"],
         &["DEL document"],
     );
     wait_for_entries(&one, 1);
-    assert_eq!(one.client().integer(&["EXISTS", "document"]), 0);
     let mut old = conflict("old");
     (old.loser.time_ms, old.winner.time_ms) = (4, 5);
     one.database(StoredDatabase(0)).note_conflicts(vec![old]);
