@@ -224,7 +224,7 @@ impl<'s> Cache<'s> {
                 maxdata: eviction.maxdata,
                 maxmemory,
                 budget_bytes,
-                is_receiving: !instance.is_writable() || self.behind_since.is_some(),
+                is_receiving: self.server.accepts_writes().is_err() || self.behind_since.is_some(),
                 has_resynced,
                 keys_at_change,
             };

@@ -38,7 +38,7 @@ pub(super) struct Facts {
     pub(super) maxdata: u64,
     pub(super) maxmemory: u64,
     pub(super) budget_bytes: u64,
-    /// Whether the data grows by the writes of another instance, which may have other settings.
+    /// Whether the data grows by the writes of another instance or of an import, which may have other settings.
     pub(super) is_receiving: bool,
     /// Whether a full resync has ended since the last round.
     pub(super) has_resynced: bool,
