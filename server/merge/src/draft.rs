@@ -231,6 +231,12 @@ impl<'o> Draft<'o> {
         self.keys.iter().map(|(key, _)| key)
     }
 
+    /// Returns the number of [those keys](Self::touched).
+    #[inline]
+    pub fn touched_count(&self) -> usize {
+        self.keys.len()
+    }
+
     /// Returns a number that rises whenever a key is changed, except by a [repeat](Self::repeat).
     pub fn changes(&self) -> usize {
         self.changes - self.repeats

@@ -41,6 +41,15 @@ pub enum StoreError {
     /// A command needs too much data in memory. Nothing was written.
     #[error(transparent)]
     LoadsTooMuch(#[from] LoadsTooMuch),
+    /// A command writes to more keys than the memory allows. Nothing was written.
+    #[error(
+        "one command, transaction or script can write to at most {keys_max} keys; split it, or give the server more \
+         memory"
+    )]
+    TooManyKeys {
+        /// The limit.
+        keys_max: usize,
+    },
     /// A linked receiver could not decode the type of a new key. Nothing was written.
     #[error(
         "JSON and Bloom filters cannot be created while a replica or another master runs an earlier release; \

@@ -15,7 +15,7 @@ mod step;
 pub(super) use locks::Needs;
 
 use super::context::Context;
-use super::data::note;
+use super::data::{many_written_keys, note};
 use super::flow::Flow;
 use super::resolve::{Transfer, database, flushed_by};
 use super::step::{Request, Step};
@@ -386,6 +386,9 @@ impl AtomicRun<'_, '_, '_, '_> {
     /// Runs a command, which loads no value that it does not need.
     fn run_step(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
         let view = view_of(self.views, step.database);
+        if let Some((view, draft)) = view.zip(self.drafts.get(step.database)) {
+            view.admit_written_keys(draft.touched_count() + many_written_keys(step))?;
+        }
         let Some(view) = view.filter(|_| needs_only_outlines(step.spec.id, step.args)) else {
             return self.run_and_collect(step, reply);
         };

@@ -9,6 +9,7 @@ use crate::notify::keyspace_events::{KeyStates, Notifier, Ran, transfer};
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_execute::{
@@ -26,6 +27,8 @@ use tandem_store::{Access, Database, Locked, LockedView, Receipt, StoreError};
 const QUICK_BYTES_MAX: usize = 64 << 10;
 /// Number of arguments above which a command does not count as quick.
 const QUICK_ARGS_MAX: usize = 64;
+/// Number of keys whose draft is small in any case.
+const DRAFTED_KEYS_MAX: usize = 1_024;
 
 /// Returns what a command with `count` words probably does with its key. Keyspace events depend on the old value.
 /// The fast path declines forms such as `SET k v NX GET`, whose key is then locked again and read.
@@ -236,6 +239,41 @@ pub(super) fn snapshot(
     })
 }
 
+/// Returns the number of keys of a command that writes to all of them, if they can be many. Otherwise returns 0.
+#[inline]
+pub(super) fn many_written_keys(Step { spec, args, .. }: Step<'_>) -> usize {
+    use CommandId::{Del, JsonMSet, MSet, MSetEx, MSetNx, Unlink};
+    let writes_all = matches!(spec.id, Del | Unlink | MSet | MSetNx | MSetEx | JsonMSet);
+    if writes_all && args.len() > DRAFTED_KEYS_MAX {
+        spec.keys_in(args).count()
+    } else {
+        0
+    }
+}
+
+/// Like [`run_on`] for `DEL`. It takes a draft for a few keys at a time, which is far larger than their effects.
+fn remove_many(
+    view: &LockedView<'_, '_>,
+    keys: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> bool {
+    turn.effects.clear();
+    let mut removed = HashSet::new();
+    for part in keys.chunks(DRAFTED_KEYS_MAX) {
+        let mut draft = view.draft();
+        draft.set_concurrency(turn.concurrency);
+        for key in part {
+            if !removed.contains(key) && draft.delete(key) {
+                removed.insert(*key);
+            }
+        }
+        draft.finish(&mut turn.effects);
+    }
+    reply.integer(removed.len() as i64);
+    !removed.is_empty()
+}
+
 fn several(
     context: &mut Context<'_>,
     database: &Arc<Database>,
@@ -266,10 +304,13 @@ fn several(
     let (before, large) = locked.read(|view| {
         let before = snapshot(notifier, step, view)?;
         let large = LargeGroup::destroyed_by(spec.id, args, &view.draft());
-        if large.is_none() {
+        if matches!(spec.id, CommandId::Del | CommandId::Unlink) && args.len() > DRAFTED_KEYS_MAX {
+            has_changed = remove_many(view, &args[1..], reply, turn);
+        } else if large.is_none() {
+            view.admit_written_keys(many_written_keys(step))?;
             has_changed = run_on(view, spec, args, reply, turn)?;
         }
-        Ok::<_, LoadsTooMuch>((before, large))
+        Ok::<_, StoreError>((before, large))
     })??;
     if let Some(group) = &large {
         destroy_in_parts(database, &mut locked, group, session, turn)?;

@@ -36,9 +36,10 @@ pub(super) fn refusal_for(error: &StoreError) -> Refusal {
         ),
         StoreError::Closed(_) => Refusal::new(Code::ReadOnly, error),
         StoreError::Moved(_) => Refusal::new(Code::TryAgain, error),
-        StoreError::TooLarge { .. } | StoreError::LoadsTooMuch(_) | StoreError::EarlierReceiver => {
-            Refusal::err(error)
-        }
+        StoreError::TooLarge { .. }
+        | StoreError::LoadsTooMuch(_)
+        | StoreError::TooManyKeys { .. }
+        | StoreError::EarlierReceiver => Refusal::err(error),
         error => {
             tracing::error!(error = error as &dyn std::error::Error, "command failed");
             let mut text = error.to_string();

@@ -151,6 +151,11 @@ impl Server {
         server.stats.last_save.store(now, Ordering::Relaxed);
         let directory = server.instance.config.read().dir.clone();
         server.upkeep.compact_requests.load(&directory);
+        // Clients can arrive before the first check of the memory.
+        let total = memory::total_bytes(server.instance.config.read().maxmemory);
+        for database in server.instance.store.opened() {
+            database.cells.limit_loads(memory::load_limits(total, 0));
+        }
         server.retune();
         server.follow_numbering();
         let held = Arc::downgrade(&server);

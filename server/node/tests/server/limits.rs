@@ -170,3 +170,19 @@ fn scripts_functions_users_and_client_names_have_limits() {
     client.fails_saying(&rules, "at most 20000 rules");
     client.fails_saying(&["CLIENT", "SETNAME", &padding[..5_000]], "4096 bytes");
 }
+
+#[test]
+fn a_long_removal_counts_each_key_once() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    let keys = || (0..1_500).map(|n| format!("k{n}"));
+    let pairs = keys().flat_map(|key| [key, "v".to_owned()]);
+    client.ok(&["MSET".to_owned()]
+        .into_iter()
+        .chain(pairs)
+        .collect::<Vec<_>>());
+    let words = ["DEL", "missing"].map(String::from).into_iter();
+    let words: Vec<String> = words.chain(keys()).chain(keys()).collect();
+    assert_eq!(client.integer(&words), 1_500);
+    assert_eq!(client.integer(&["DBSIZE"]), 0);
+}

@@ -4,6 +4,7 @@ use super::locked::Locked;
 use crate::cells::weight;
 use crate::counts::Counts;
 use crate::error::StoreError;
+use crate::flags;
 use crate::hash::{SLICES, SliceId, hash_key, slice_of};
 use crate::loading;
 use crate::tree::ReadScope;
@@ -12,6 +13,9 @@ use std::sync::atomic::Ordering;
 use tandem_merge::draft::DueField;
 use tandem_merge::{Dot, Draft, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
 use tandem_proto::StoredDatabase;
+
+/// Memory that a draft takes for each key that it writes to, besides the names and values.
+const DRAFTED_KEY_BYTES: usize = 700;
 
 /// The objects of locked keys. An unreadable object or leaf appears to be absent, and fails [`Locked::read`].
 #[derive(Debug)]
@@ -144,7 +148,10 @@ impl LockedView<'_, '_> {
         }
         self.locked.cold.get(hash, key, || {
             loading::admit()?;
-            let object = read()?;
+            let mut object = read()?;
+            if let Some(object) = &mut object {
+                object.set_flags(flags::KNOWN);
+            }
             loading::note_object(object.as_ref().map_or(0, weight));
             Ok(object)
         })
@@ -160,6 +167,16 @@ impl LockedView<'_, '_> {
     #[inline]
     pub fn keys_load_bytes_max(&self) -> usize {
         self.locked.database.cells.keys_load_bytes_max()
+    }
+
+    /// Fails if a draft that writes to this many keys would take too much memory.
+    #[inline]
+    pub fn admit_written_keys(&self, count: usize) -> Result<(), StoreError> {
+        let keys_max = self.locked.database.cells.key_load_bytes_max() / DRAFTED_KEY_BYTES;
+        if count > keys_max {
+            return Err(StoreError::TooManyKeys { keys_max });
+        }
+        Ok(())
     }
 
     /// Returns the number of the database.

@@ -191,7 +191,12 @@ fn keys_that_were_left_on_disk_behave_like_loaded_ones() {
         let executed = client.call(&["EXEC"]);
         site.restart();
         let mut client = site.client();
-        let after = ["DBSIZE", "GET hash", "LRANGE set 0 -1", "STRLEN string"];
+        let after = [
+            "EXISTS a string hash list set zset stream json bloom",
+            "GET hash",
+            "LRANGE set 0 -1",
+            "STRLEN string",
+        ];
         (executed, after.map(|line| client.line(line)))
     });
     assert_eq!(replies[0], replies[1]);
