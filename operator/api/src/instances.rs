@@ -11,6 +11,7 @@ mod maintenance;
 mod metadata;
 mod policies;
 mod resources;
+mod schedule;
 mod scheduling;
 mod security_context;
 mod sentinel;

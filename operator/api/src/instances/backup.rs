@@ -38,7 +38,7 @@ pub struct Backup {
         regex(pattern = r"^(@(hourly|daily|weekly|monthly)|\S+( \S+){4})$")
     )]
     pub schedule: Option<String>,
-    /// Number of backups to keep.
+    /// Number of scheduled backups to keep, or of days without a schedule. Additional backups do not displace them.
     #[serde(default = "default_keep")]
     #[schemars(range(min = 1, max = 10_000))]
     pub keep: u16,
@@ -63,6 +63,17 @@ pub struct Backup {
         regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$")
     )]
     pub service_account_name: Option<String>,
+}
+
+impl Backup {
+    /// Variable for `tandem backup --interval`. Unlike the option, it is ignored by the images of earlier releases.
+    pub const INTERVAL_VARIABLE: &'static str = "TANDEM_BACKUP_INTERVAL";
+
+    /// Returns the mean time between two scheduled backups, unless it is a day, which the tools assume.
+    pub fn interval_minutes(&self) -> Option<u64> {
+        let minutes = super::schedule::mean_interval_minutes(self.schedule.as_deref()?)?;
+        (minutes != 24 * 60).then_some(minutes)
+    }
 }
 
 impl Default for Backup {
