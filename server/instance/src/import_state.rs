@@ -19,6 +19,7 @@ pub const MARKER_KEY: &[u8] = b"import";
 
 const HAS_MARKER: u8 = 1;
 const STARTING: u8 = 2;
+const LACKS_DATA: u8 = 4;
 
 /// The server to import from.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -162,7 +163,7 @@ pub struct Import {
     /// The primary that the last `REPLICAOF` has named. Only that command may delete keys without a confirmation.
     pub requested: Mutex<Option<Target>>,
     marker: Mutex<Option<Marker>>,
-    /// [`HAS_MARKER`] and [`STARTING`].
+    /// [`HAS_MARKER`], [`STARTING`] and [`LACKS_DATA`].
     flags: AtomicU8,
 }
 
@@ -171,6 +172,12 @@ impl Import {
     #[inline]
     pub fn is_active(&self) -> bool {
         self.flags.load(Ordering::Relaxed) != 0
+    }
+
+    /// Whether imported data was missing here when the marker was last read.
+    #[inline]
+    pub fn lacks_data(&self) -> bool {
+        self.flags.load(Ordering::Relaxed) & LACKS_DATA != 0
     }
 
     fn set(&self, flag: u8, is_set: bool) {
@@ -213,6 +220,8 @@ impl Import {
         let locked = database.lock_one(MARKER_KEY, 0)?;
         let marker: Option<Marker> =
             locked.read(|view| serde_json::from_slice(&view.draft().string(MARKER_KEY)?).ok())?;
+        let missing = marker.as_ref().and_then(|it| it.missing_data(store));
+        self.set(LACKS_DATA, missing.is_some());
         self.set(HAS_MARKER, marker.is_some());
         *self.marker.lock() = marker;
         Ok(())

@@ -16,6 +16,7 @@
 
 mod digest;
 mod earlier;
+mod edits;
 mod error;
 mod export;
 mod frames;
@@ -23,10 +24,12 @@ mod position;
 mod replay;
 mod request;
 mod restore;
+mod system_tail;
 mod tail;
 mod users;
 
 pub use digest::{Compared, Digest, Digesting, Mark};
+pub use edits::{Change, Edit};
 pub use error::BackupError;
 pub use export::Export;
 pub use frames::{Logged, Scanned, for_each_record};
@@ -34,5 +37,6 @@ pub use position::{Head, Position, Progress};
 pub use replay::Replay;
 pub use request::{Content, Request, WINDOW_PIECES};
 pub use restore::{Restore, Restored};
+pub use system_tail::SystemTail;
 pub use tail::{Batch, Tail};
-pub use users::SavedUsers;
+pub use users::{SavedUsers, Word};

@@ -29,6 +29,7 @@ pub(crate) mod cut_over;
 mod data;
 mod detached;
 mod duplication;
+mod edits;
 mod eval;
 mod failover;
 mod feed;

@@ -9,6 +9,7 @@
 //! A *follower* is a client of the feed. It is no replica: `WAIT`, failovers and the log's retention ignore it.
 
 mod backlog;
+pub(crate) mod currency;
 pub(crate) mod follower;
 pub(crate) mod key_changes;
 pub(crate) mod objects;

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tandem_merge::Stamp;
 use tandem_merge::stamp::ms_of;
 use tandem_proto::status::ArchiveStatus;
-use tandem_store::{Numbering, Store};
+use tandem_store::{Numbering, SYSTEM, Store};
 
 /// A set of records of all databases.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -17,6 +17,9 @@ pub struct Position {
     pub numbering: Option<(u64, u64)>,
     /// The records, by the number under which clients select their database.
     pub databases: BTreeMap<u32, Frontier>,
+    /// The records of the system database, which only tell a reading where to continue. Earlier releases omit them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub system: Option<Frontier>,
 }
 
 impl Position {
@@ -41,6 +44,9 @@ impl Position {
     pub fn join(&mut self, other: &Self) {
         for (number, theirs) in &other.databases {
             self.databases.entry(*number).or_default().join(theirs);
+        }
+        if let Some(theirs) = &other.system {
+            self.system.get_or_insert_default().join(theirs);
         }
     }
 
@@ -91,6 +97,7 @@ impl Head {
             position: Position {
                 numbering,
                 databases,
+                system: Some(store.get(SYSTEM).map_or_default(|it| Frontier::of(it))),
             },
             after_ms: ms_of(latest) + 1,
             users: None,

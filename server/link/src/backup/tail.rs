@@ -4,6 +4,7 @@
 //! A shard has only a part of the records. It reads the partitions that it serves or has served, as far as its log
 //! continues the position, and says for which of them that is all.
 
+use super::edits::Edit;
 use super::error::BackupError;
 use super::frames::{archived_as, as_backed_up};
 use super::position::{Head, Position};
@@ -60,6 +61,9 @@ pub struct Batch {
     /// The users just before the step. Earlier releases omit them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub users: Option<SavedUsers>,
+    /// The changes of definitions since the previous step; `None` if they are unknown, as in earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub edits: Option<Vec<Edit>>,
 }
 
 /// The state of the logs at one time.
@@ -188,6 +192,7 @@ impl Tail {
             gaps,
             masters: None,
             users: None,
+            edits: None,
         })
     }
 

@@ -3,23 +3,27 @@
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// An argument of `ACL SETUSER`. A pattern of keys or channels can have any bytes.
+/// Bytes that are usually text, such as an argument of `ACL SETUSER`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
-enum Rule {
+pub enum Word {
+    /// Valid UTF-8.
     Text(String),
+    /// Any other bytes.
     Binary(Vec<u8>),
 }
 
-impl Rule {
-    fn new(bytes: Vec<u8>) -> Self {
+impl Word {
+    /// Chooses the form for these bytes.
+    pub fn new(bytes: Vec<u8>) -> Self {
         match String::from_utf8(bytes) {
             Ok(text) => Self::Text(text),
             Err(error) => Self::Binary(error.into_bytes()),
         }
     }
 
-    fn as_bytes(&self) -> &[u8] {
+    /// Returns the bytes.
+    pub fn as_bytes(&self) -> &[u8] {
         match self {
             Self::Text(text) => text.as_bytes(),
             Self::Binary(bytes) => bytes,
@@ -27,9 +31,16 @@ impl Rule {
     }
 }
 
+impl std::fmt::Debug for Word {
+    /// Leaves out the content, which can be the hash of a password.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Word").finish_non_exhaustive()
+    }
+}
+
 /// The rules that create each user, by name. They include the hashes of the passwords.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SavedUsers(BTreeMap<String, Vec<Rule>>);
+pub struct SavedUsers(BTreeMap<String, Vec<Word>>);
 
 impl std::fmt::Debug for SavedUsers {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -41,7 +52,15 @@ impl SavedUsers {
     /// Adds a user.
     pub fn insert(&mut self, name: String, rules: Vec<Vec<u8>>) {
         self.0
-            .insert(name, rules.into_iter().map(Rule::new).collect());
+            .insert(name, rules.into_iter().map(Word::new).collect());
+    }
+
+    /// Replaces or removes a user.
+    pub fn set(&mut self, name: &str, rules: Option<&[Word]>) {
+        match rules {
+            Some(rules) => self.0.insert(name.to_owned(), rules.to_vec()),
+            None => self.0.remove(name),
+        };
     }
 
     /// Whether there is no user.
@@ -52,6 +71,6 @@ impl SavedUsers {
     /// Iterates over the names, each with its rules.
     pub fn entries(&self) -> impl Iterator<Item = (&str, Vec<&[u8]>)> {
         let all = self.0.iter();
-        all.map(|(name, rules)| (name.as_str(), rules.iter().map(Rule::as_bytes).collect()))
+        all.map(|(name, rules)| (name.as_str(), rules.iter().map(Word::as_bytes).collect()))
     }
 }

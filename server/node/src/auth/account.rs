@@ -53,7 +53,7 @@ impl Account {
     }
 
     /// Reads the stored form. A user with rules of a later version gets no permissions.
-    pub(super) fn decode(name: &str, encoded: &[u8]) -> Arc<Self> {
+    pub(crate) fn decode(name: &str, encoded: &[u8]) -> Arc<Self> {
         let (id, user) = Self::parse(encoded);
         let user = user.unwrap_or_else(|error| {
             tracing::error!(

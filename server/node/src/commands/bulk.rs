@@ -1,6 +1,8 @@
 //! Subcommands of `TANDEM` that read or write a whole database. They run outside of the workers.
 
+use super::edits;
 use super::flow::Flow;
+use crate::feed::currency::await_current;
 use crate::notify::unblock::serve_ready;
 use crate::state::functions;
 use crate::state::server::Server;
@@ -37,12 +39,22 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkComm
             .shown
             .get_or_insert(server.instance.quorum.generation());
     }
-    let version = session.first_numbering;
+    let (version, allows_stale) = (session.first_numbering, session.feed.options.allows_stale);
     let (server, transfer) = (
         Arc::clone(server),
         Arc::clone(session.transfer.get_or_insert_default()),
     );
-    spawn(move |reply| answer(&server, &transfer, version, command, reply))
+    spawn(move |reply| {
+        let is_running = matches!(*transfer.lock(), Transfer::Backup(..));
+        if matches!(command, BulkCommand::Backup { .. })
+            && !is_running
+            && let Err(refusal) = await_current(&server.instance, allows_stale)
+        {
+            reply.refusal(&refusal);
+            return Ok(());
+        }
+        answer(&server, &transfer, version, command, reply)
+    })
 }
 
 /// Runs a request of a backup that can be resumed.
@@ -55,13 +67,16 @@ pub(super) fn download(server: &Arc<Server>, session: &mut Session, request: Req
     {
         session.awaited.shown.get_or_insert(generation);
     }
-    let version = session.first_numbering;
+    let (version, allows_stale) = (session.first_numbering, session.feed.options.allows_stale);
     let user = session.user.account.name.clone();
     let server = Arc::clone(server);
     spawn(move |reply| {
         let downloads = &server.upkeep.downloads;
         match request {
-            Request::Open => reply.bulk(downloads.open(&user, version)?.to_string().as_bytes()),
+            Request::Open => match await_current(&server.instance, allows_stale) {
+                Ok(()) => reply.bulk(downloads.open(&user, version)?.to_string().as_bytes()),
+                Err(refusal) => reply.refusal(&refusal),
+            },
             Request::Read { id, content, index } => {
                 let found = downloads.touch(&user, id)?;
                 let piece = found
@@ -210,7 +225,7 @@ fn archive(
             // Before the batch, so that the functions and users are never newer than its time.
             let functions = dump_functions(instance)?;
             let users = server.frontend.users.export(instance)?;
-            match reading.next(instance, users)? {
+            match reading.next(instance, users, edits::describe)? {
                 Piece::Gap(reason) => reply.bulk(reason.as_bytes()),
                 Piece::Frames(frames, batch) => {
                     reply.array(3);

@@ -44,6 +44,7 @@ fn parse(mut options: Options, words: &[&[u8]]) -> Result<Options, Refusal> {
             // These describe the client, and ask for nothing.
             ("capa" | "listening-port" | "ip-address", _) => {}
             ("rdb-only", "0" | "1") => options.is_snapshot_only = value == "1",
+            ("allow-stale", "0" | "1") => options.allows_stale = value == "1",
             ("rdb-filter-only", "functions") => options.omits_keys = true,
             // Only Valkey sends its version.
             ("version", _) => {

@@ -1,5 +1,6 @@
 //! The thread that serves one follower: a snapshot unless it can continue, and then the backlog.
 
+use super::currency::await_current;
 use super::objects::{Copies, STEP_BYTES, copy_objects, write_objects};
 use super::outlet::Outlet;
 use super::source::{Error, Feed, Start};
@@ -21,6 +22,10 @@ const KEEP_ALIVE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The options that a client has set with `REPLCONF`.
 #[derive(Debug, Clone, Copy, Default)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent options"
+)]
 pub(crate) struct Options {
     /// Whether it accepts a snapshot whose length is not known in advance.
     pub(crate) accepts_end_mark: bool,
@@ -28,6 +33,8 @@ pub(crate) struct Options {
     pub(crate) is_snapshot_only: bool,
     /// Whether the snapshot is to have only the functions.
     pub(crate) omits_keys: bool,
+    /// Whether it accepts a snapshot or a backup that may lack the latest writes.
+    pub(crate) allows_stale: bool,
     pub(crate) dialect: Dialect,
 }
 
@@ -78,6 +85,9 @@ impl Follower {
             tracing::info!(client, offset, "follower continues");
             self.send(format!("+CONTINUE {id}\r\n").as_bytes())?;
             return self.send_writes(id, *offset);
+        }
+        if let Err(refusal) = await_current(&self.instance, self.options.allows_stale) {
+            return self.send(format!("-{refusal}\r\n").as_bytes());
         }
         tracing::info!(client, follows, "sending a snapshot");
         let has_keys = !self.options.omits_keys;

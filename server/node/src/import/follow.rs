@@ -14,17 +14,21 @@ use crate::state::server::Server;
 use bytes::Buf;
 use std::convert::Infallible;
 use std::io::{self, Read};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tandem_config::Secret;
 use tandem_execute::{RdbError, RdbFile};
-use tandem_instance::base::writes::Durability;
+use tandem_instance::base::writes::{Durability, Write};
 use tandem_instance::import_state::{Marker, Phase, Position, Progress, Source};
 use tandem_link::Frontier;
 use tandem_lock::MutexGuard;
+use tandem_merge::Dot;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
-use tandem_store::Database;
+use tandem_store::{Database, SYSTEM};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Longest wait for other instances to refuse reads before a snapshot, and the interval at which they are checked.
+const READERS_TIMEOUT: Duration = Duration::from_secs(10);
+const READERS_PERIOD: Duration = Duration::from_millis(2);
 /// Largest command or transaction (`client-query-buffer-limit` in Redis).
 const TRANSACTION_BYTES_MAX: usize = 1 << 30;
 /// Version of Valkey that introduced the newest snapshot format that can be read.
@@ -90,6 +94,28 @@ impl Follower<'_> {
         }
         self.marker.is_incomplete = is_incomplete;
         Writer::new(self.server).set_marker(Some(&self.marker))
+    }
+
+    /// Waits until reads are refused, here and on the linked instances. Those receive each database separately, so the
+    /// removal of the old keys could overtake the marker.
+    fn await_readers(&self) -> Result<(), ImportError> {
+        let deadline = Instant::now() + READERS_TIMEOUT;
+        let is_over = || Instant::now() >= deadline || self.blocking.cancel.is_cancelled();
+        self.server.await_workers(is_over);
+        let system = self.server.instance.store.open_stored(SYSTEM)?;
+        let (Some(links), Some(origin)) = (self.server.links(), system.own()) else {
+            return Ok(());
+        };
+        let sequence = system.commit().history.vv.high(origin);
+        let marker = [Write {
+            database: SYSTEM,
+            dot: Dot { origin, sequence },
+            lsn: system.last_record(),
+        }];
+        while links.any_lacks(&marker) && !is_over() {
+            std::thread::sleep(READERS_PERIOD);
+        }
+        Ok(())
     }
 
     fn session(&mut self) -> Result<Infallible, ImportError> {
@@ -180,6 +206,7 @@ impl Follower<'_> {
         let mut input = Read::take(connection, size.unwrap_or(u64::MAX));
         let mut file = RdbFile::open(&mut input)?;
         self.set_incomplete(true)?;
+        self.await_readers()?;
         let mut writer = Writer::new(self.server);
         snapshot::load(&mut file, &mut writer)?;
         if file.has_search_indexes {

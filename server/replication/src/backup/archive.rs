@@ -8,7 +8,9 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use tandem_instance::Instance;
 use tandem_link::Frontier;
-use tandem_link::backup::{BackupError, Batch, Position, Progress, SavedUsers, Tail};
+use tandem_link::backup::{
+    BackupError, Batch, Change, Edit, Position, Progress, SavedUsers, SystemTail, Tail,
+};
 use tandem_lock::{Mutex, order};
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Kind, Origin};
@@ -27,11 +29,15 @@ const LATE_MS: u64 = 60_000;
 /// The state of one connection that reads the log.
 pub struct Reading {
     tail: Tail,
+    system: SystemTail,
     /// The origin of this instance when reading began. Once that changes, the log may be rewound or replaced.
     origin: Option<Origin>,
     /// A batch, and those of its frames that the client has not read yet.
     unread: Option<(Batch, Bytes)>,
 }
+
+/// Finds the changes of definitions in the effects of a record of the system database.
+pub type Describe = fn(&[u8]) -> Result<Vec<Change>, BackupError>;
 
 /// Result of a read.
 pub enum Piece {
@@ -47,26 +53,37 @@ impl Reading {
         let begin = |tail| Self {
             origin: instance.current_origin(),
             tail,
+            system: SystemTail::default(),
             unread: None,
         };
-        if !instance.shards.is_enabled() {
-            return begin(Tail::new(&instance.store, position)).into();
-        }
-        let previous = previous.filter(|it| it.unread.is_none());
-        let mut reading = previous.unwrap_or_else(|| begin(Tail::of_shard()).into());
-        reading.tail.resume(position);
+        let held = position.system.clone();
+        let mut reading: Box<Self> = if instance.shards.is_enabled() {
+            let previous = previous.filter(|it| it.unread.is_none());
+            let mut reading = previous.unwrap_or_else(|| begin(Tail::of_shard()).into());
+            reading.tail.resume(position);
+            reading
+        } else {
+            begin(Tail::new(&instance.store, position)).into()
+        };
+        reading.system.resume(held);
         reading
     }
 
     /// Returns the next piece. If that begins a batch, the batch gets `users`. Blocks.
-    pub fn next(&mut self, instance: &Instance, users: SavedUsers) -> Result<Piece> {
+    pub fn next(
+        &mut self,
+        instance: &Instance,
+        users: SavedUsers,
+        describe: Describe,
+    ) -> Result<Piece> {
         let (batch, mut frames) = if let Some(unread) = self.unread.take() {
             unread
         } else {
             let mut frames = Vec::new();
             let stepped = self
                 .tail
-                .step(&instance.store, instance.clock.now(), &mut frames);
+                .step(&instance.store, instance.clock.now(), &mut frames)
+                .map(|batch| self.add_edits(instance, batch, describe));
             ensure!(
                 instance.is_writable() && instance.current_origin() == self.origin,
                 "this instance is not a master; use its primary"
@@ -88,6 +105,24 @@ impl Reading {
         let piece = frames.split_to(PIECE_BYTES);
         self.unread = Some((batch, frames));
         Ok(Piece::Frames(piece, None))
+    }
+
+    /// Adds the edits up to now, and so all from before the time that the batch completes.
+    fn add_edits(&mut self, instance: &Instance, mut batch: Batch, describe: Describe) -> Batch {
+        let mut edits = Vec::new();
+        batch.from.system.clone_from(&self.system.held);
+        let system = instance.store.get(SYSTEM).map(AsRef::as_ref);
+        let is_complete = self.system.step(system, |time, effects| {
+            let changes = describe(effects)?.into_iter();
+            edits.extend(changes.map(|change| Edit { time, change }));
+            Ok(())
+        });
+        batch.to.system.clone_from(&self.system.held);
+        batch.edits = is_complete.map(|_| edits);
+        if is_complete == Some(false) {
+            batch.complete_ms = 0;
+        }
+        batch
     }
 }
 
@@ -250,9 +285,12 @@ fn horizon(instance: &Instance, database: &Database, report: &Progress) -> Optio
     if has_expired(instance, report) || !report.position.has_numbering(&numbering) {
         return None;
     }
-    let frontier = report
-        .position
-        .frontier(numbering.number_of(database.number));
+    let frontier = match &report.position.system {
+        Some(system) if database.number == SYSTEM => system,
+        _ => report
+            .position
+            .frontier(numbering.number_of(database.number)),
+    };
     let held = frontier.vector(&database.commit().history.origins);
     database.needed_from(&held)
 }

@@ -276,6 +276,7 @@ impl Shared {
     pub(crate) fn load_system_state(&self) -> Result<(), StoreError> {
         let instance = &self.instance;
         instance.refresh_catalog()?;
+        instance.import.refresh(&instance.store)?;
         self.clients.load_users(instance)
     }
 

@@ -1,7 +1,9 @@
 //! Admission of the commands that a client sends.
 
 use super::caller::Caller;
-use super::checks::{check_atomic_write, check_key_sizes, is_too_stale, is_well_formed};
+use super::checks::{
+    check_atomic_write, check_imported, check_key_sizes, is_too_stale, is_well_formed,
+};
 use super::denial::Denial;
 use super::{majority, pause, stale_writes, throttling};
 use crate::commands::context::Context;
@@ -130,6 +132,7 @@ impl Caller for Client {
         if is_too_stale(context.server, spec) {
             return Err(context.server.stale_reason().into());
         }
+        check_imported(context.server, request)?;
         context.session.route.changes_roles |= spec.rules.contains(Rules::CHANGES_ROLE);
         let awaited = &mut context.session.awaited;
         if spec.shows_data(request.args) {

@@ -1,6 +1,7 @@
 //! Admission of the commands of a transaction.
 
 use super::caller::Caller;
+use super::checks::check_imported;
 use crate::commands::context::Context;
 use crate::commands::step::{Request, Step};
 use crate::state::session::{Login, Session};
@@ -59,7 +60,7 @@ impl Caller for Exec {
 
     fn check_situation(
         &mut self,
-        _context: &mut Context<'_>,
+        context: &mut Context<'_>,
         request: Request<'_>,
     ) -> Result<(), Discarded> {
         let spec = request.spec();
@@ -68,7 +69,7 @@ impl Caller for Exec {
             let reason = "a change of the role beside writes or scripts; send it by itself";
             return Err(Discarded::because_of(reason));
         }
-        Ok(())
+        Ok(check_imported(context.server, request)?)
     }
 
     fn check_role(&self, context: &Context<'_>, _spec: &CommandSpec) -> Result<(), Discarded> {

@@ -1,4 +1,4 @@
-//! `/readyz` fails on every instance that lacks data of an import.
+//! `/readyz` fails and reads are refused on every instance that lacks data of an import.
 
 use super::scripted::{SNAPSHOT, accept, encode};
 use super::wait_for_state;
@@ -57,6 +57,18 @@ impl Importing {
             });
             assert_eq!(get(port, "/livez").0, 200);
         }
+        for site in [&self.primary, &self.replica] {
+            for read in [
+                "EXISTS k",
+                "DBSIZE",
+                "SCAN 0",
+                "FUNCTION LIST",
+                "EVAL return(1) 0",
+            ] {
+                let reply = site.client().line(read);
+                assert_eq!(reply.contains("LOADING"), status != 200, "{read}: {reply}");
+            }
+        }
     }
 }
 
@@ -89,8 +101,11 @@ fn no_instance_is_ready_until_the_snapshot_is_loaded() {
     wait_for_state(&group.primary, "connecting");
     group.wait_for(200, "");
 
+    let mut queuing = group.primary.client();
+    queuing.expect(&[("MULTI", "OK"), ("DBSIZE", "QUEUED")]);
     let _link = group.send(&SNAPSHOT[..CUT]);
     group.wait_for(503, "is incomplete");
+    queuing.fails_saying(&["EXEC"], "is incomplete");
 }
 
 #[test]
