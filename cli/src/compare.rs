@@ -1,7 +1,7 @@
-//! `tandem compare`: compares a database of two servers, by digests if both are unsharded Tandem, and otherwise
+//! `tandem compare`: compares the databases and functions of two servers, by digests if both are unsharded Tandem, and otherwise
 //! by reading it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -15,11 +15,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::shard_status;
 use crate::keyspace::census;
+use crate::keyspace::databases::all_databases;
 use crate::keyspace::difference::{Difference, Walk, compare};
-use crate::keyspace::pair::Pair;
+use crate::keyspace::pair::{Pair, Place};
 use crate::keyspace::reading::Purpose;
 use crate::keyspace::remote::Remote;
 use crate::keyspace::sources::Sources;
+use crate::libraries::{LIST, Libraries, differing, in_reply};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompareOptions {
@@ -30,11 +32,76 @@ pub(crate) struct CompareOptions {
     timeout: u32,
 }
 
-/// Runs `tandem compare`. Returns whether no key differs.
+/// Runs `tandem compare`. Returns whether nothing differs.
 pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
+    let takes_all = !options.pair.names_database();
     let (own, others) = options.pair.resolve()?;
     let timeout = Duration::from_secs(options.timeout.into());
-    if let [other] = &others[..] {
+    let mut is_equal = compare_database(&own, &others, timeout).await?;
+    if !takes_all {
+        return Ok(is_equal);
+    }
+    let (mut numbers, mut has_only_first) = (BTreeSet::new(), false);
+    for place in others.iter().chain([&own]) {
+        let mut server = Remote::open(place).await?;
+        let found = all_databases(&mut server).await?;
+        has_only_first |=
+            found.len() == 1 && (server.is_sharded() || !server.obeys_select().await?);
+        numbers.extend(found);
+    }
+    for number in numbers.into_iter().skip(1) {
+        if has_only_first {
+            view::put(&format!("database {number}: only one side has it\n"));
+            is_equal = false;
+            continue;
+        }
+        let others: Vec<_> = others.iter().map(|it| it.with_database(number)).collect();
+        is_equal &= compare_database(&own.with_database(number), &others, timeout).await?;
+    }
+    Ok(compare_functions(&own, &others, timeout).await? && is_equal)
+}
+
+/// Prints the libraries that do not become equal within `timeout`. Returns whether there are none.
+async fn compare_functions(own: &Place, others: &[Place], timeout: Duration) -> Result<bool> {
+    let begun = Instant::now();
+    loop {
+        let ours = libraries_of(std::slice::from_ref(own)).await?;
+        let Some((ours, theirs)) = ours.zip(libraries_of(others).await?) else {
+            view::complain("warning: functions are not compared; allow FUNCTION LIST\n");
+            return Ok(true);
+        };
+        if ours == theirs {
+            return Ok(true);
+        }
+        if begun.elapsed() >= timeout {
+            let names = differing(&ours, &theirs).into_iter();
+            for name in names
+                .chain(differing(&theirs, &ours))
+                .collect::<BTreeSet<_>>()
+            {
+                view::put(&format!("different: library {name}\n"));
+            }
+            return Ok(false);
+        }
+        sleep(ROUND_PAUSE).await;
+    }
+}
+
+/// Returns the libraries of all these servers; `None` if the user may not list them.
+async fn libraries_of(places: &[Place]) -> Result<Option<Libraries>> {
+    let mut all = Libraries::new();
+    for place in places {
+        let reply = Remote::open(place).await?.call(&LIST).await?;
+        if reply.to_refusal().is_some_and(|it| it.code == Code::NoPerm) {
+            return Ok(None);
+        }
+        all.extend(in_reply(&reply).unwrap_or_default());
+    }
+    Ok(Some(all))
+}
+
+async fn compare_database(own: &Place, others: &[Place], timeout: Duration) -> Result<bool> {
+    if let [other] = others {
         let mut here = own.connect().await?;
         let mut there = other.connect().await?;
         if is_whole_tandem(&mut here).await? && is_whole_tandem(&mut there).await? {
@@ -47,8 +114,8 @@ pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
             return comparison.run().await;
         }
     }
-    let mut here = Remote::open(&own).await?;
-    let mut there = Sources::open(&others).await?;
+    let mut here = Remote::open(own).await?;
+    let mut there = Sources::open(others).await?;
     for other in there.all() {
         here.ensure_distinct(other).await?;
     }

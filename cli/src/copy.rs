@@ -6,6 +6,7 @@
 //! ```text
 //! options       the command line
 //! state         the file from which a copy resumes
+//! journal       what the copy has written, so that resuming undoes no other write
 //! transfer      replaces keys
 //! large_keys    copies a large key of a cut-over once, and then only its changes
 //! changes       the keys that a server has reported
@@ -14,6 +15,7 @@
 //! feed          chooses among those and the log of Kvrocks
 //! checks        what the servers must be like
 //! survey        reports the data and commands that the target lacks
+//! functions     copies the libraries
 //! inspection    `--check`
 //! succession    what the servers record about a cut-over
 //! settings      copies the settings and scripts of a cut-over
@@ -31,7 +33,9 @@ mod chore;
 mod copier;
 mod cut_over;
 mod feed;
+mod functions;
 mod inspection;
+mod journal;
 mod large_keys;
 mod ledger;
 mod messages;

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use crate::backup::convert;
 use crate::cluster::Cluster;
+use crate::stale::Staleness;
 
 /// Longest first line of the reply to `SYNC`.
 const LINE_BYTES_MAX: u64 = 1024;
@@ -23,13 +24,18 @@ const READ_BYTES: usize = 256 << 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportOptions {
-    /// RDB file, or `-` for the standard output. An existing file is replaced when the new one is complete
+    /// RDB file, or `-` for the standard output
     file: PathBuf,
     #[command(flatten)]
     endpoint: Endpoint,
     /// Write the format of Valkey 9, which it needs if hash fields expire
     #[arg(long)]
     valkey: bool,
+    /// Replace an existing file, once the new one is complete
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    staleness: Staleness,
 }
 
 pub(crate) async fn run(options: ExportOptions) -> Result<()> {
@@ -68,6 +74,12 @@ async fn replace(options: &ExportOptions) -> Result<(u64, bool)> {
         path.file_name().unwrap_or_default(),
         path.with_file_name(""),
     );
+    let ensure_free = || {
+        let is_free = options.replace || !path.metadata().is_ok_and(|it| it.len() > 0);
+        ensure!(is_free, "it exists; choose another name, or add --replace");
+        Ok(())
+    };
+    ensure_free()?;
     let mut builder = tempfile::Builder::new();
     let mut temporary = builder
         .prefix(name)
@@ -75,6 +87,7 @@ async fn replace(options: &ExportOptions) -> Result<(u64, bool)> {
         .tempfile_in(&directory)?;
     let summary = export(options, temporary.as_file_mut()).await?;
     temporary.as_file().sync_all()?;
+    ensure_free()?;
     temporary.persist(&path)?;
     File::open(directory)?.sync_all()?;
     Ok(summary)
@@ -111,6 +124,7 @@ async fn download(
         };
         return convert::export(cluster, dialect, write).await;
     }
+    options.staleness.announce(&mut server).await?;
     let mut request = vec!["REPLCONF", "capa", "eof", "rdb-only", "1"];
     if options.valkey {
         request.extend(["version", "9.0.0"]);

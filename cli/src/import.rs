@@ -1,10 +1,12 @@
 //! `tandem import`: reads files of Redis or Valkey, and sends their keys to a server or a cluster, or prints them.
 
+pub(crate) mod existing;
 mod input;
 pub(crate) mod send;
 mod target;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use tandem_config::deployment::PASSWORD_VARIABLE;
@@ -26,6 +28,9 @@ pub(crate) struct ImportOptions {
     files: Vec<PathBuf>,
     #[command(flatten)]
     target: Target,
+    /// Replace the keys and libraries that the server has with other values
+    #[arg(long, conflicts_with = "print")]
+    replace: bool,
 }
 
 /// Runs `tandem import`.
@@ -46,15 +51,10 @@ pub(crate) fn run(options: ImportOptions, runtime: &Runtime) -> Result<()> {
         })
     };
     // Reading can take longer than a connection may be idle, so this one only finds mistakes early.
-    connect()?;
+    let is_sharded = connect()?.is_sharded();
     let snapshots = read(&options.files)?;
-    let (mut target, mut keys) = (connect()?, 0);
     for (path, snapshot) in options.files.iter().zip(&snapshots) {
-        if let Some(number) = snapshot
-            .other_database
-            .as_ref()
-            .filter(|_| target.is_sharded())
-        {
+        if let Some(number) = snapshot.other_database.as_ref().filter(|_| is_sharded) {
             bail!(
                 "nothing was imported: `{}` has keys in database {number}, and a cluster has only database 0; import \
                  into an unsharded server, and use `tandem copy` from there",
@@ -62,11 +62,27 @@ pub(crate) fn run(options: ImportOptions, runtime: &Runtime) -> Result<()> {
             );
         }
     }
+    let mut present = Arc::default();
+    if !options.replace {
+        let checked = existing::check(
+            &snapshots,
+            &endpoint,
+            |_| true,
+            "check --server, or add --replace",
+        );
+        present = Arc::new(runtime.block_on(checked).context("nothing was imported")?);
+    }
+    let (mut target, mut keys) = (connect()?, 0);
     let caches = runtime.block_on(Caches::before_import(&target))?;
     for snapshot in snapshots {
         let sent = input::watch("importing", |watch| {
             watch(snapshot.file());
-            runtime.block_on(send::send(snapshot, &mut target, |_| true))
+            runtime.block_on(send::send(
+                snapshot,
+                &mut target,
+                Arc::clone(&present),
+                |_| true,
+            ))
         });
         keys += sent.with_context(|| {
             format!(

@@ -13,6 +13,7 @@
 //! reading       reads many keys at once, each in parts
 //! scan          lists the keys, with `shards`, `node_scan` or `pika_scan` where `SCAN` is not enough
 //! sources       several servers as one database
+//! databases     the databases that have keys
 //! census        a server's own count of its keys
 //! hyperloglog   recognizes the strings that mean something else in Pika
 //! summary       what is compared of a value
@@ -20,6 +21,7 @@
 //! ```
 
 pub(crate) mod census;
+pub(crate) mod databases;
 pub(crate) mod dialect;
 pub(crate) mod difference;
 pub(crate) mod hyperloglog;

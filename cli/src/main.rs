@@ -18,9 +18,11 @@ mod exchange;
 mod export;
 mod import;
 mod keyspace;
+mod libraries;
 mod name_service;
 mod ping;
 mod search;
+mod stale;
 mod telemetry;
 
 use std::ffi::OsString;
@@ -77,7 +79,6 @@ enum Command {
     /// Check that a server accepts the login and answers, and that its cluster serves all slots
     Ping(ping::PingOptions),
     /// Import an RDB or append-only file of Redis or Valkey into a running server
-    #[command(after_help = "Keys with the same names are replaced.")]
     Import(import::ImportOptions),
     /// Save the data of a running server as an RDB file for Redis or Valkey
     Export(export::ExportOptions),
@@ -89,9 +90,9 @@ enum Command {
     Log(backup::log::LogOptions),
     /// Restore a backup into a running server that has no data
     Restore(backup::restore::RestoreOptions),
-    /// Fill an empty database from another server without PSYNC, such as Kvrocks or a hosted Redis
+    /// Fill empty databases from another server without PSYNC, such as Kvrocks or a hosted Redis
     Copy(copy::options::CopyOptions),
-    /// Compare a database of two servers, also while clients write
+    /// Compare the databases of two servers, also while clients write
     Compare(compare::CompareOptions),
     /// Run the instances of a resource on this machine, with automatic failover
     Local {

@@ -6,7 +6,7 @@
 //! 20261225T030000Z-1f2e3d4c/<SHA-256>.lz4      one for each part: frames, a digest, functions or users
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -40,7 +40,7 @@ pub(super) struct Manifest {
     /// Name of its folder.
     #[serde(skip)]
     pub(super) id: String,
-    begun_ms: i64,
+    pub(super) begun_ms: i64,
     /// Cluster id of the server, or the id in the map of a sharded cluster.
     pub(super) data_set: String,
     /// Number of keys when the backup began.
@@ -281,14 +281,12 @@ impl Archive {
         Ok(all)
     }
 
-    /// Keeps `count` backups of the data set of `newest`, and deletes abandoned ones. Backups of other data sets are
-    /// kept, so that a new, empty deployment never deletes the backup that it is about to restore. So is the backup
-    /// that the archived log needs, which `needed` chooses from all.
+    /// Deletes abandoned backups, and those whose indexes `choose` returns. It gets the backups of the data set of
+    /// `newest`, oldest first.
     pub(super) async fn retain(
         &self,
         newest: &Manifest,
-        count: usize,
-        needed: impl AsyncFnOnce(&[Manifest]) -> Result<Option<String>>,
+        choose: impl AsyncFnOnce(&[Manifest]) -> Result<BTreeSet<usize>>,
     ) -> Result<()> {
         let listing = self.list(&[]).await?;
         listing.ensure_complete()?;
@@ -298,17 +296,9 @@ impl Archive {
             ..
         } = listing;
         complete.retain(|one| one.data_set == newest.data_set);
-        let older = complete.partition_point(|one| one.begun_ms < newest.begun_ms);
-        let surplus = &complete[..older.saturating_sub(count - 1)];
-        let needed = if surplus.is_empty() {
-            None
-        } else {
-            needed(&complete).await?
-        };
+        let surplus = choose(&complete).await?;
         let delete = async |old: &Manifest| {
-            let reason = if needed.as_ref() == Some(&old.id) {
-                "the archived log continues no later one"
-            } else if !newest.supersedes(old) {
+            let reason = if !newest.supersedes(old) {
                 "it has writes that this server lacks"
             } else if !self.store.delete(&manifest_path(&old.id)).await? {
                 "the store has locked it"
@@ -318,7 +308,7 @@ impl Archive {
             view::put(&format!("backup {} is kept, because {reason}\n", old.id));
             Ok(())
         };
-        stream::iter(surplus)
+        stream::iter(surplus.into_iter().map(|at| &complete[at]))
             .map(delete)
             .buffered(REQUESTS_MAX / 4)
             .try_collect::<()>()
@@ -407,7 +397,9 @@ mod tests {
             let backup = begin(data_set, hours).await;
             archive.complete(&backup).await.unwrap();
             archive
-                .retain(&backup, 2, async |_| Ok(None))
+                .retain(&backup, async |all| {
+                    Ok((0..all.len().saturating_sub(2)).collect())
+                })
                 .await
                 .unwrap();
             ids.push(backup.id);
@@ -432,7 +424,7 @@ mod tests {
         );
         assert_eq!(unfinished, [running.id]);
         archive
-            .retain(&begin("c", 25).await, 1, async |_| Ok(None))
+            .retain(&begin("c", 25).await, async |_| Ok(BTreeSet::new()))
             .await
             .unwrap();
         assert!(archive.list(&[]).await.unwrap().unfinished.is_empty());

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::archive::{Archive, Manifest};
 use super::chunks::{Header, Log};
 use super::create::SaveOptions;
+use super::definitions::concatenated;
 use super::masters::Masters;
 use super::source::{Read, Source, Whereabouts};
 use super::upkeep::{Upkeep, bases};
@@ -138,6 +139,7 @@ impl Archiver<'_> {
             functions: None,
             users: None,
             changed_users: None,
+            edits: Some(Vec::new()),
             writer: server.writer,
             shard_writers: Vec::new(),
             masters: Some(Masters::after(complete_ms)),
@@ -196,6 +198,10 @@ impl Archiver<'_> {
             header.shard_writers = server.shard_writers.values().copied().collect();
             header.masters = header.masters.take().and_then(|it| it.with(batch.masters));
             header.complete_ms = header.complete_ms.max(batch.complete_ms);
+            if batch.edits.as_ref().is_some_and(|it| !it.is_empty()) {
+                stored_at = None;
+            }
+            header.edits = concatenated(header.edits.take(), batch.edits);
             // After a loss, the functions may be missing too.
             if dump != functions || self.upkeep.broken_ms.get() != header.broken_ms {
                 header.functions = None;
@@ -283,6 +289,7 @@ impl Archiver<'_> {
             .replace(Some((data_set.to_owned(), header.clone())));
         header.from = header.to.clone();
         header.changed_users = None;
+        header.edits = Some(Vec::new());
         Ok(())
     }
 

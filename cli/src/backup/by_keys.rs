@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::ops::RangeInclusive;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
@@ -21,13 +22,16 @@ use tandem_proto::value::Value;
 
 use super::archive::Archive;
 use super::convert::{try_out, write_file};
+use super::transfer::load_functions;
 use super::until::Plan;
 use super::users::{self, Missing};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Goal, Visit};
 use crate::eviction::Caches;
 use crate::exchange::{Request, errors};
+use crate::import::existing;
 use crate::import::send::send;
 use crate::keyspace::remote::Remote;
+use crate::libraries::Libraries;
 
 /// The slots of a partition, or all slots of an unsharded server.
 type Slots = RangeInclusive<u16>;
@@ -61,6 +65,20 @@ impl Target<'_> {
         }
         let mut server = self.endpoint.connect(PASSWORD_VARIABLE).await?;
         users::restore(&mut server, saved, Missing::Create).await
+    }
+
+    async fn restore_functions(&self, saved: &Libraries) -> Result<()> {
+        let Some(mut cluster) = self.cluster.clone() else {
+            let mut server = self.endpoint.connect(PASSWORD_VARIABLE).await?;
+            return load_functions(&mut server, saved, self.if_missing).await;
+        };
+        for shard in cluster.scope().collect::<Vec<_>>() {
+            let work = async |mut visit: Visit| {
+                load_functions(&mut visit.server, saved, self.if_missing).await
+            };
+            cluster.attempt(Goal::Shard(shard), work).await?;
+        }
+        Ok(())
     }
 
     /// Returns the partitions of each shard.
@@ -187,9 +205,25 @@ pub(super) async fn restore(target: &Target<'_>, archive: &Archive, mut plan: Pl
         write_file(Dialect::Latest, |part| file.write_all(part), fill).await?;
         drop(trial);
         let snapshot = Snapshot::check(file)?.context("the temporary file is invalid")?;
+        let mut present = Arc::default();
+        // With --if-missing, the operator keeps the clients away.
+        if !target.if_missing {
+            let remedy = "restore into a new server or resource";
+            let wanted = |slot| slots.contains(&slot);
+            let checked = existing::check(
+                std::slice::from_ref(&snapshot),
+                target.endpoint,
+                wanted,
+                remedy,
+            );
+            present = Arc::new(Box::pin(checked).await?);
+        }
         // The steps above can take longer than a connection may be idle.
         let (slots, mut remote) = (slots.clone(), target.connect().await?);
-        let sent = send(snapshot, &mut remote, move |slot| slots.contains(&slot)).await;
+        let sent = send(snapshot, &mut remote, present, move |slot| {
+            slots.contains(&slot)
+        })
+        .await;
         sent.context("the restore is incomplete; repeat the command")?;
         count(&mut remote, &parts, &mut steps).await?;
         view::put(&format!(
@@ -198,16 +232,11 @@ pub(super) async fn restore(target: &Target<'_>, archive: &Archive, mut plan: Pl
         ));
     }
     Box::pin(target.restore_users(&plan.users)).await?;
-    let mut remote = target.connect().await?;
-    if let Some(dump) = plan.functions {
-        let replies = remote
-            .call_each(&[b"FUNCTION", b"RESTORE", &dump, b"REPLACE"])
-            .await?;
-        if let Some(refusal) = errors(&replies).next() {
-            bail!("the functions were not restored: {refusal}");
-        }
+    if !plan.functions.is_empty() {
+        Box::pin(target.restore_functions(&plan.functions)).await?;
         view::put("functions: restored\n");
     }
+    let mut remote = target.connect().await?;
     caches.ensure_no_evictions().await?;
     count(&mut remote, &parts, &mut steps).await?;
     on_marks(&mut remote, &parts, "DEL", &[]).await.map(drop)

@@ -23,7 +23,7 @@ use anyhow::{Context as _, Result};
 use futures::{Stream, TryStreamExt as _, stream};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
-use tandem_link::backup::{Position, SavedUsers, for_each_record};
+use tandem_link::backup::{Edit, Position, SavedUsers, for_each_record};
 use tandem_merge::stamp::ms_of;
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_proto::{Epoch, ServerId};
@@ -61,6 +61,9 @@ pub(super) struct Header {
     /// Those users, unless the archiver's previous chunk has the same. So old passwords expire with the log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) changed_users: Option<SavedUsers>,
+    /// The changes of definitions since the archiver's previous chunk; `None` if some may be missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) edits: Option<Vec<Edit>>,
     /// Server id, epoch and incarnation under which the server wrote.
     #[serde(default)]
     pub(super) writer: Option<(ServerId, Epoch, u64)>,
@@ -352,7 +355,10 @@ impl<'s> Log<'s> {
 
     /// Stores a chunk that follows the one at `previous_ms`.
     pub(super) async fn put(&self, previous_ms: u64, header: &Header, frames: &[u8]) -> Result<()> {
-        let mut oldest_ms = header.read_ms;
+        let edits = header.edits.iter().flatten();
+        let mut oldest_ms = edits
+            .map(|it| ms_of(it.time))
+            .fold(header.read_ms, u64::min);
         for_each_record(frames, |record| {
             oldest_ms = oldest_ms.min(ms_of(record.time()));
             Ok(())
@@ -447,6 +453,25 @@ impl<'s> Log<'s> {
             }
         }
         Ok(None)
+    }
+
+    /// Whether the log continues the later of two backups, and does not reach it from the earlier one.
+    pub(super) async fn has_gap_between(
+        &self,
+        earlier: &Manifest,
+        later: &Manifest,
+    ) -> Result<bool> {
+        let Some(base) = &later.base else {
+            return Ok(false);
+        };
+        let start = self.start_of(base).await?;
+        let is_reached = |it: &Chunk| {
+            earlier
+                .base
+                .as_ref()
+                .is_some_and(|base| it.header.continues(base))
+        };
+        Ok(start.is_some_and(|it| !is_reached(&it)))
     }
 
     /// Returns the id of the archive. If the store has none, it gets `known` or a new one.

@@ -9,16 +9,19 @@ use tandem_operator_core::view;
 use super::archive::Manifest;
 use super::create::{SaveOptions, retain, take};
 use super::verify;
+use crate::stale::Staleness;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupOptions {
     #[command(flatten)]
     options: SaveOptions,
+    #[command(flatten)]
+    staleness: Staleness,
     /// List the backups instead of taking one
-    #[arg(long, conflicts_with = "keep")]
+    #[arg(long, conflicts_with_all = ["keep", "allow_stale"])]
     list: bool,
     /// Restore the backups and the log into TMPDIR instead, and compare the result with digests of the source
-    #[arg(long, conflicts_with_all = ["keep", "list"])]
+    #[arg(long, conflicts_with_all = ["keep", "list", "allow_stale"])]
     verify: bool,
     /// Read only this many of the newest backups, and their log [default: all]
     #[arg(long, value_name = "COUNT", requires = "verify")]
@@ -31,6 +34,7 @@ pub(crate) struct BackupOptions {
 pub(crate) async fn run(
     BackupOptions {
         options,
+        staleness,
         list,
         verify,
         last,
@@ -46,13 +50,14 @@ pub(crate) async fn run(
         show(&listing.complete);
         return listing.ensure_complete();
     }
-    let server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
+    let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
+    staleness.announce(&mut server).await?;
     options.store.create()?;
     let archive = options.store.open()?;
     let backup = take(server, &options.endpoint, &archive).await?;
     show(std::slice::from_ref(&backup));
-    match options.keep {
-        Some(count) => retain(&archive, &backup, count)
+    match options.retention() {
+        Some(retention) => retain(&archive, &backup, retention)
             .await
             .context("the backup is complete, but older ones were not deleted"),
         None => Ok(()),

@@ -1,9 +1,11 @@
 //! Takes a backup of a server, and deletes old ones.
 
 use std::num::NonZeroUsize;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
+use tandem_api::instances::Backup;
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_operator_core::instance_client::{Connection, Endpoint};
 use tandem_operator_core::view::{self, Progress};
@@ -13,6 +15,7 @@ use super::archive::{Archive, Base, Manifest};
 use super::chunks::Log;
 use super::download::Download;
 use super::location::Location;
+use super::retention::{Retention, parse_interval};
 use super::save::save;
 use super::transfer::{head, libraries, save_functions};
 use super::{sharded, users};
@@ -28,23 +31,52 @@ pub(crate) struct SaveOptions {
     pub(super) store: Location,
     #[command(flatten)]
     pub(super) endpoint: Endpoint,
-    /// Delete older backups of the same data set, so that this many remain
+    /// Keep the backups of this many intervals, and delete older ones of the same data set
     #[arg(long, value_name = "COUNT")]
-    pub(super) keep: Option<NonZeroUsize>,
+    keep: Option<NonZeroUsize>,
+    /// Time between two scheduled backups, such as 1h or 7d. Additional backups do not count for --keep
+    #[arg(long, env = Backup::INTERVAL_VARIABLE, value_name = "TIME", default_value = "1d")]
+    #[arg(value_parser = parse_interval)]
+    interval: Duration,
 }
 
-/// Deletes the backups before the last `count`, except one that the archived log needs.
+impl SaveOptions {
+    /// Returns `None` if all backups are kept.
+    pub(super) fn retention(&self) -> Option<Retention> {
+        let interval = self.interval;
+        self.keep.map(|count| Retention { count, interval })
+    }
+}
+
+/// Deletes the backups that the retention does not need, and abandoned ones. Backups of other data sets are kept, so
+/// that a new, empty deployment never deletes the backup that it is about to restore.
 pub(super) async fn retain(
     archive: &Archive,
     newest: &Manifest,
-    count: NonZeroUsize,
+    retention: Retention,
 ) -> Result<()> {
     let log = Log::new(&archive.store, &newest.data_set);
-    archive
-        .retain(newest, count.get(), async |all| {
-            log.last_continued(all).await
-        })
-        .await
+    let choose = async |all: &[Manifest]| {
+        let older = all.partition_point(|one| one.begun_ms < newest.begun_ms);
+        let counted: Vec<&Manifest> = all[..older].iter().chain([newest]).collect();
+        let begun_ms: Vec<i64> = counted.iter().map(|one| one.begun_ms).collect();
+        let has_gap = async |earlier: usize, later: usize| {
+            log.has_gap_between(counted[earlier], counted[later]).await
+        };
+        let now_ms = Timestamp::now().as_millisecond();
+        let mut surplus = retention.surplus(&begun_ms, now_ms, has_gap).await?;
+        if !surplus.is_empty()
+            && let Some(needed) = log.last_continued(all).await?
+            && let Some(at) = all.iter().position(|one| one.id == needed)
+            && surplus.remove(&at)
+        {
+            view::put(&format!(
+                "backup {needed} is kept, because the archived log continues no later one\n"
+            ));
+        }
+        Ok(surplus)
+    };
+    archive.retain(newest, choose).await
 }
 
 /// Takes a complete backup of the server at `endpoint`, or of its cluster.

@@ -13,6 +13,7 @@ use tandem_operator_core::instance_client::{
     BULK_TIMEOUT, Connection, Endpoint, Failure, Pipeline, call_for_bytes, full_status,
 };
 use tandem_operator_core::view;
+use tandem_proto::Code;
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::status::InstanceStatus;
 use tokio::sync::mpsc::{Sender, channel};
@@ -49,7 +50,7 @@ impl Download {
     pub(super) async fn open(mut server: Connection, endpoint: Endpoint) -> Result<Self> {
         let id = match server.call(&Request::Open.to_args(), BULK_TIMEOUT).await {
             Ok(reply) => reply.as_str().and_then(|text| text.parse().ok()),
-            Err(Failure::Refused(_)) => None,
+            Err(Failure::Refused(refusal)) if refusal.code != Code::Loading => None,
             Err(error) => return Err(error.into()),
         };
         Ok(Self {

@@ -1,12 +1,12 @@
 //! `tandem log`. A record has the effects of a command, not the command itself, so that is what the lines show.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use jiff::Timestamp;
-use tandem_link::backup::{BackupError, Logged, Position, for_each_record};
+use tandem_link::backup::{BackupError, Change, Logged, Position, for_each_record};
 use tandem_merge::document::{Content, Form, has_content};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::{
@@ -82,7 +82,7 @@ async fn list(log: &Log<'_>, options: &LogOptions) -> Result<()> {
         names.try_take_while(|name| future::ok(last.as_ref().is_none_or(|last| name <= last)));
     // The last listed sequence of each writer, because chunks may overlap.
     let (mut listed, mut functions, mut reached) = (BTreeMap::new(), None, None::<Position>);
-    let mut users = None::<String>;
+    let (mut users, mut edits) = (None::<String>, BTreeSet::new());
     let mut all = pin!(log.fetch(names.chain(stream::iter(late).map(Ok))));
     while let Some((chunk, frames)) = all.try_next().await? {
         let header = chunk.header;
@@ -112,8 +112,17 @@ async fn list(log: &Log<'_>, options: &LogOptions) -> Result<()> {
         });
         read.with_context(|| format!("failed to read `{}`", log.path(&chunk.name)))?;
         let noticed = stamp_of_ms(header.read_ms);
-        let is_shown =
-            period.contains(&noticed) && options.key.is_none() && options.database.is_none();
+        let is_unfiltered = options.key.is_none() && options.database.is_none();
+        for edit in header.edits.iter().flatten().filter(|_| is_unfiltered) {
+            if let Some(text) = describe_change(&edit.change)
+                && period.contains(&edit.time)
+                && edits.insert((edit.time, text.clone()))
+            {
+                lines.push(row(edit.time, "-", "-", &text));
+            }
+        }
+        // Without the edits, only the time of the chunk is known.
+        let is_shown = is_unfiltered && header.edits.is_none() && period.contains(&noticed);
         let before = functions.replace(header.functions.clone());
         if is_shown && before.is_some_and(|before| before != header.functions) {
             lines.push(row(noticed, "-", "-", "functions changed"));
@@ -128,6 +137,22 @@ async fn list(log: &Log<'_>, options: &LogOptions) -> Result<()> {
         view::put(&lines.into_iter().map(|(_, text)| text).collect::<String>());
     }
     Ok(())
+}
+
+fn describe_change(change: &Change) -> Option<String> {
+    let (kind, verb, name) = match change {
+        Change::User(name, Some(_)) => ("users", "set", name),
+        Change::User(name, None) => ("users", "delete", name),
+        Change::Library(name, Some(_)) => ("functions", "set", name),
+        Change::Library(name, None) => ("functions", "delete", name),
+        Change::NoUsers => return Some("users changed: delete all".to_owned()),
+        Change::NoLibraries => return Some("functions changed: delete all".to_owned()),
+        Change::Partial(_) => return None,
+    };
+    Some(format!(
+        "{kind} changed: {verb} {}",
+        quoted(name.as_bytes(), usize::MAX)
+    ))
 }
 
 fn row(time: Stamp, writer: &str, database: &str, effects: &str) -> (Stamp, String) {

@@ -101,10 +101,10 @@ pub(crate) async fn run(
     }
     users::restore(&mut server, &plan.users, outcome.missing_users()).await?;
     // An earlier run may have ended between the last database and the functions.
-    outcome.is_new |= plan.functions.is_some() && libraries(&mut server).await?.is_empty();
+    outcome.is_new |= !plan.functions.is_empty() && libraries(&mut server).await?.is_empty();
     outcome.ensure_useful()?;
-    if let Some(dump) = plan.functions {
-        load_functions(&mut server, &dump).await?;
+    if !plan.functions.is_empty() {
+        load_functions(&mut server, &plan.functions, if_missing).await?;
         view::put("functions: restored\n");
     }
     evictions.ensure_none(&mut server).await

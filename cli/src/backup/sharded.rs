@@ -16,11 +16,12 @@ use tandem_proto::status::Role;
 use super::archive::{Archive, Base, Manifest};
 use super::download::Download;
 use super::save::save;
-use super::transfer::{self, Libraries, Outcome, libraries, load_functions, save_functions, send};
+use super::transfer::{self, Outcome, libraries, load_functions, save_functions, send};
 use super::until::Plan;
 use super::users;
 use crate::cluster::{Cluster, Goal, Unavailable, Visit};
 use crate::eviction::Evictions;
+use crate::libraries::Libraries;
 
 /// Names the data of a cluster. A copy of its volumes has the same id, and must not delete the original's backups.
 pub(super) fn data_set(map: &Map) -> String {
@@ -192,9 +193,10 @@ pub(super) async fn restore(
     }
     users::restore_to_cluster(cluster, &plan.users, outcome.missing_users()).await?;
     let shards = cluster.scope().collect();
-    match plan.functions {
-        Some(dump) => restore_functions(cluster, shards, &dump, outcome).await?,
-        None => outcome.ensure_useful()?,
+    if plan.functions.is_empty() {
+        outcome.ensure_useful()?;
+    } else {
+        restore_functions(cluster, shards, &plan.functions, outcome).await?;
     }
     for (shard, evictions) in evictions {
         let work = async |mut visit: Visit| evictions.ensure_none(&mut visit.server).await;
@@ -209,7 +211,7 @@ pub(super) async fn restore(
 async fn restore_functions(
     cluster: &mut Cluster,
     shards: BTreeSet<ShardId>,
-    dump: &[u8],
+    saved: &Libraries,
     outcome: &mut Outcome,
 ) -> Result<()> {
     for shard in &shards {
@@ -219,7 +221,9 @@ async fn restore_functions(
     }
     outcome.ensure_useful()?;
     for shard in shards {
-        let work = async |mut visit: Visit| load_functions(&mut visit.server, dump).await;
+        let work = async |mut visit: Visit| {
+            load_functions(&mut visit.server, saved, outcome.if_missing).await
+        };
         cluster.attempt(Goal::Shard(shard), work).await?;
     }
     view::put("functions: restored\n");

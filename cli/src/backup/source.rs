@@ -18,6 +18,7 @@ use tandem_proto::value::Value;
 use tandem_proto::{Epoch, ServerId, ShardId};
 use tokio::time::{Instant, sleep, timeout};
 
+use super::definitions::concatenated;
 use super::sharded;
 use super::transfer::{self, keep_all_alive};
 use crate::cluster::{Cluster, Goal};
@@ -260,6 +261,7 @@ impl Source {
                 all.served.extend(batch.served);
                 all.gaps.extend(batch.gaps);
                 all.users = all.users.take().or(batch.users);
+                all.edits = concatenated(all.edits.take(), batch.edits);
                 let masters = all.masters.take().zip(batch.masters);
                 all.masters = masters.map(|(known, added)| &known | &added);
                 frames.extend(more);

@@ -1,6 +1,6 @@
 //! Moves one database, or the functions, between a server and a backup.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -17,26 +17,16 @@ use super::archive::{Archive, Manifest};
 use super::chunks::Log;
 use super::until::Continuation;
 use super::users::Missing;
-use crate::exchange::field;
+use crate::libraries::{LIST, Libraries, differing, in_reply};
 
 /// Interval of pings; shorter than the smallest idle `timeout` of a server.
 pub(super) const PING_INTERVAL: Duration = Duration::from_millis(400);
 /// Bytes per command, below the smallest `client-query-buffer-limit`.
 const PIECE_BYTES: usize = 512 << 10;
 
-/// The code of function libraries, by name.
-pub(super) type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
-
 pub(super) async fn libraries(server: &mut Connection) -> Result<Libraries> {
-    let command = ["FUNCTION", "LIST", "WITHCODE"];
-    let reply = server.call(&command, BULK_TIMEOUT).await?;
-    let library = |one| {
-        let text = |name| Some(field(one, name)?.as_bytes()?.to_vec());
-        text("library_name").zip(text("library_code"))
-    };
-    let all = reply.as_elements();
-    all.and_then(|all| all.iter().map(library).collect())
-        .context("the reply is not a list of libraries")
+    let reply = server.call(&LIST, BULK_TIMEOUT).await?;
+    in_reply(&reply).context("the reply is not a list of libraries")
 }
 
 /// Adds functions to a backup, in the order in which the archive stores them, so that their checksums agree.
@@ -142,10 +132,36 @@ impl Outcome {
     }
 }
 
-pub(super) async fn load_functions(server: &mut Connection, dump: &[u8]) -> Result<()> {
-    let command: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", dump, b"REPLACE"];
-    let loaded = call_for_bytes(server, &command).await.map(drop);
-    loaded.context("the data was restored, but not the functions; repeat the command")
+/// Loads the libraries that the server lacks. Fails if it has another version of one, unless `if_missing`.
+pub(super) async fn load_functions(
+    server: &mut Connection,
+    saved: &Libraries,
+    if_missing: bool,
+) -> Result<()> {
+    let present = libraries(server).await?;
+    let (shared, missing): (Libraries, Libraries) = saved
+        .clone()
+        .into_iter()
+        .partition(|(name, _)| present.contains_key(name));
+    if !missing.is_empty() {
+        // Another shard may pass on the same libraries meanwhile.
+        let dump = dump_libraries(missing.values().map(Vec::as_slice));
+        let command: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", &dump, b"REPLACE"];
+        let loaded = call_for_bytes(server, &command).await;
+        loaded.context("the data was restored, but not the functions; repeat the command")?;
+    }
+    let kept = differing(&shared, &present).join(", ");
+    ensure!(
+        kept.is_empty() || if_missing,
+        "the data was restored, but the target keeps its own version of the libraries {kept}; delete them and \
+         repeat the command, or accept that with --if-missing"
+    );
+    if !kept.is_empty() {
+        view::put(&format!(
+            "libraries {kept}: skipped, the target keeps its own\n"
+        ));
+    }
+    Ok(())
 }
 
 /// Returns the frames of one database of a backup, and of the archived records after it.

@@ -14,19 +14,20 @@ use tandem_operator_core::tools::restore::Selection;
 use tandem_operator_core::view::{self, Progress};
 
 use super::archive::{Archive, Base, Manifest};
-use super::chunks::{Chunk, Header, Log, Name};
+use super::chunks::{Chunk, Log, Name};
+use super::definitions::Definitions;
 use super::late::{Found, Gap, Later, OVERLAP_MS};
 use super::store::Damaged;
 use super::time::{stamp_at, time_at, time_of};
 use super::users;
+use crate::libraries::{Libraries, in_dump};
 
 /// The contents of a restore.
 pub(super) struct Plan {
     pub(super) backup: Manifest,
     /// The databases, each with the archived records after its backup.
     pub(super) databases: BTreeMap<u32, Option<Continuation>>,
-    /// A reply to `FUNCTION DUMP`.
-    pub(super) functions: Option<Vec<u8>>,
+    pub(super) functions: Libraries,
     pub(super) users: SavedUsers,
 }
 
@@ -39,8 +40,8 @@ impl Plan {
             .keys()
             .filter(|number| is_selected(only, **number));
         let functions = match &backup.functions {
-            Some(part) if only.is_none() => Some(archive.get(&backup, part).await?),
-            _ => None,
+            Some(part) if only.is_none() => in_dump(&archive.get(&backup, part).await?)?,
+            _ => Libraries::new(),
         };
         let users = match only {
             Some(_) => SavedUsers::default(),
@@ -110,26 +111,24 @@ pub(super) async fn plan(
     let (log, backups) = choose(archive, backups, until).await?;
     let (mut walk, start) = Walk::begin(archive, &log, &backups, (until, None), only).await?;
     let moment = walk.advance(&start, selection).await?;
-    if let Some(header) = &walk.last_before
-        && header.functions != moment.header.functions
-    {
-        view::complain(&format!(
-            "warning: the functions are those of {}, and changed around the moment\n",
-            time_at(header.read_ms)
-        ));
-    }
-    if only.is_none()
-        && let Some(checksum) = &moment.header.users
-        && *checksum != users::checksum(&walk.plan.users)?
-    {
-        view::complain("warning: the users changed around the moment; check them with ACL LIST\n");
-    }
     let later = Later::new(&log, moment, until).await?;
     let mut late = pin!(log.fetch(stream::iter(later.chunks().await?).map(Ok)));
     while let Some((chunk, frames)) = late.try_next().await? {
         if chunk.header.from.numbering == walk.base.position.numbering {
             walk.offer(&chunk.name, &frames)?;
         }
+        walk.definitions.add_edits(&chunk.header);
+    }
+    if walk.definitions.is_partial() {
+        let doubt = "an import from Redis had only a part of its data at that time";
+        tolerate(
+            selection,
+            doubt,
+            "choose a time before or after its snapshot",
+        )?;
+    }
+    if let Some((doubt, remedy)) = walk.definitions.doubt().filter(|_| only.is_none()) {
+        tolerate(selection, &doubt, &remedy)?;
     }
     let checked = later.check(start.name.read_ms, &walk.found, |number| {
         is_selected(only, number)
@@ -221,8 +220,7 @@ struct Walk<'w> {
     only: Option<u32>,
     databases: BTreeMap<u32, Continuation>,
     found: Found,
-    /// The last chunk that ended between the backup and the moment.
-    last_before: Option<Header>,
+    definitions: Definitions,
 }
 
 impl<'w> Walk<'w> {
@@ -272,6 +270,8 @@ impl<'w> Walk<'w> {
                 Err(error) => damage = Some(error.downcast::<Damaged>()?),
                 Ok((plan, replays)) => {
                     let (found, databases) = (Found::new(&base.position), BTreeMap::new());
+                    let (users, functions) = (plan.users.clone(), plan.backup.functions.clone());
+                    let definitions = Definitions::new(&base, until, users, functions);
                     let mut walk = Self {
                         log,
                         plan,
@@ -281,7 +281,7 @@ impl<'w> Walk<'w> {
                         only,
                         databases,
                         found,
-                        last_before: None,
+                        definitions,
                     };
                     for (number, replay) in replays {
                         walk.add_database(number, Some(replay));
@@ -354,16 +354,7 @@ impl<'w> Walk<'w> {
             self.offer(&chunk.name, &frames)?;
             reached.join(&header.to);
             complete_ms = complete_ms.max(header.complete_ms);
-            // A backup has the users of its beginning, and the functions of its end.
-            if self.only.is_none()
-                && (self.base.begun_ms..ms_of(self.until)).contains(&header.read_ms)
-                && let Some(changed) = &header.changed_users
-            {
-                self.plan.users.clone_from(changed);
-            }
-            if (self.base.ended_ms..ms_of(self.until)).contains(&header.read_ms) {
-                self.last_before = Some(header.clone());
-            }
+            self.definitions.advance(header)?;
             if self.goal.map_or(complete_ms >= ms_of(self.until), |goal| {
                 reached.reaches(goal)
             }) {
@@ -403,18 +394,15 @@ impl<'w> Walk<'w> {
 
     async fn finish(self) -> Result<Plan> {
         let mut plan = self.plan;
-        match self
-            .last_before
-            .filter(|_| self.only.is_none())
-            .map(|header| header.functions)
-        {
-            Some(Some(checksum)) => match self.log.get_functions(&checksum).await {
-                // Functions that are older than the backup may have expired in the store, and the backup has them.
-                Err(error) if error.is::<Damaged>() && plan.backup.functions == Some(checksum) => {}
-                dump => plan.functions = Some(dump?),
-            },
-            Some(None) => plan.functions = None,
-            None => {}
+        if self.only.is_none() {
+            // Functions that are older than the backup may have expired in the store, and the backup has them.
+            if self.definitions.functions != plan.backup.functions {
+                plan.functions = match &self.definitions.functions {
+                    Some(checksum) => in_dump(&self.log.get_functions(checksum).await?)?,
+                    None => Libraries::new(),
+                };
+            }
+            plan.users = self.definitions.finish(&mut plan.functions);
         }
         for (number, rest) in self.databases {
             for (writer, stamp) in rest.end.held_back() {

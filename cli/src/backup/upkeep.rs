@@ -25,6 +25,8 @@ use super::store::REQUESTS_MAX;
 use super::time::time_at;
 
 const REVIEW_INTERVAL: Duration = Duration::from_mins(1);
+/// Interval at which the retention is applied while there is no new backup. That reads a chunk for some backups.
+const RETENTION_INTERVAL: Duration = Duration::from_hours(1);
 /// Pause after a failed review, such as a failed backup.
 const REVIEW_BACKOFF: Duration = Duration::from_secs(10);
 /// Time after which a review that still waits for the store shows in the status.
@@ -63,6 +65,8 @@ pub(super) struct Upkeep<'a> {
     known: RefCell<Vec<Manifest>>,
     auditor: Auditor,
     unreviewed: Cell<Option<Unreviewed>>,
+    /// The start of the newest backup when the retention was last applied, and that time.
+    retained: Cell<Option<(i64, Instant)>>,
 }
 
 impl<'a> Upkeep<'a> {
@@ -76,6 +80,7 @@ impl<'a> Upkeep<'a> {
             known: RefCell::default(),
             auditor: Auditor::default(),
             unreviewed: Cell::default(),
+            retained: Cell::default(),
         }
     }
 
@@ -197,10 +202,14 @@ impl<'a> Upkeep<'a> {
         if let Some(doubt) = doubt {
             return Err(doubt.context(UNKNOWN));
         }
-        if let Some((count, newest)) = self.options.keep.zip(listing.complete.last())
-            && listing.complete.len() > count.get()
+        if let Some((retention, newest)) = self.options.retention().zip(listing.complete.last())
+            && listing.complete.len() > retention.count.get()
+            && self.retained.get().is_none_or(|(newest_ms, at)| {
+                newest_ms != newest.begun_ms || at.elapsed() >= RETENTION_INTERVAL
+            })
         {
-            retain(self.archive, newest, count).await?;
+            retain(self.archive, newest, retention).await?;
+            self.retained.set(Some((newest.begun_ms, Instant::now())));
             listing = self.list_all(data_set).await?;
             self.find_earliest(&listing.complete, first).await?;
         }

@@ -10,6 +10,7 @@ use super::changes::Changes;
 use super::checks::{ensure_empty, ensure_related};
 use super::chore::Chore;
 use super::feed::Feed;
+use super::journal::{Journal, ensure_untouched};
 use super::large_keys::{Cause, LargeKeyCopy};
 use super::ledger::{Flaw, Ledger};
 use super::options::CopyOptions;
@@ -82,6 +83,7 @@ impl Copier {
         options: &CopyOptions,
         here: &Place,
         others: &[Place],
+        is_one_of_several: bool,
     ) -> Result<Option<Self>> {
         let mut sources = Sources::open(others).await?;
         let mut target = Remote::open(here).await?;
@@ -89,7 +91,8 @@ impl Copier {
             target.ensure_distinct(source).await?;
         }
         target.agree_with(sources.all());
-        let Some((file, route, saved)) = recall(options, &mut sources, &mut target).await? else {
+        let Some((mut file, route, saved)) = recall(options, &mut sources, &mut target).await?
+        else {
             return Ok(None);
         };
         let is_resumed = saved.is_some();
@@ -103,7 +106,7 @@ impl Copier {
         state.sequence = sequence;
         file.save(&state)?;
 
-        let progress = Progress::new(options.all_databases.then_some(here.database));
+        let progress = Progress::new(is_one_of_several.then_some(here.database));
         progress.say(&if is_resumed {
             format!(
                 "resuming the copy {} after {} keys",
@@ -333,7 +336,17 @@ impl Copier {
         let on_bytes = |bytes| self.progress.add(bytes);
         match &mut self.large_keys {
             Some(large_keys) => large_keys.copy(source, target, keys, cause, on_bytes).await,
-            None => copy_keys(source, target, keys, Mode::Whole, on_bytes).await,
+            None => {
+                copy_keys(
+                    source,
+                    target,
+                    keys,
+                    Mode::Whole,
+                    &mut self.file.journal,
+                    on_bytes,
+                )
+                .await
+            }
         }
     }
 }
@@ -380,14 +393,18 @@ async fn recall(
         let is_complete = succession::begin(sources, target, options.allow_deletions).await?;
         return Ok((!is_complete).then(|| (StateFile::none(), route, None)));
     }
-    let file = StateFile::lock(&std::path::absolute(options.state_path(target.database))?)?;
+    let mut file = StateFile::lock(&std::path::absolute(options.state_path(target.database))?)?;
     let saved = file.load(&route)?;
     if saved.is_none() {
         let remedy = "choose another --database, or name the --state of the copy to resume";
         ensure_empty(target, remedy).await?;
-    } else if !options.allow_deletions {
-        ensure_related(sources, target).await?;
+    } else if !options.replace {
+        ensure_untouched(&file.journal_path(), sources, target).await?;
+        if !options.allow_deletions {
+            ensure_related(sources, target).await?;
+        }
     }
+    file.journal = Journal::open(file.journal_path(), saved.is_some())?;
     Ok(Some((file, route, saved)))
 }
 

@@ -9,10 +9,10 @@ use tandem_node::import::usage::{key_refusal, successful_calls};
 use tandem_operator_core::tools::compare::EXIT_DIFFERENT;
 use tandem_operator_core::view;
 
-use super::checks::other_databases;
 use super::survey::Survey;
 use crate::exchange::{Bytes, Request};
 use crate::keyspace::census;
+use crate::keyspace::databases::other_databases;
 use crate::keyspace::hyperloglog::{NOT_CONVERTED, PIKA_BYTES};
 use crate::keyspace::pair::Place;
 use crate::keyspace::reading::{Purpose, heads};
@@ -21,16 +21,17 @@ use crate::keyspace::scan::{HIDDEN, Scan};
 use crate::keyspace::sources::{CONTESTED, Sources};
 use crate::keyspace::summary::summaries;
 
-pub(super) async fn run(places: &[Place]) -> Result<ExitCode> {
+pub(super) async fn run(places: &[Place], takes_all: bool) -> Result<ExitCode> {
     let mut sources = Sources::open(places).await?;
     report_ordered_scans(&mut sources).await?;
-    let survey = Survey::before_copy(sources.all()).await?;
-    survey.print();
-    let known = places.iter().map(|it| it.database).collect();
+    let known: BTreeSet<u32> = places.iter().map(|it| it.database).collect();
     let mut others = BTreeSet::new();
     for source in sources.all() {
         others.extend(other_databases(source, &known).await?.unwrap_or_default());
     }
+    let covered = if takes_all { &known | &others } else { known };
+    let survey = Survey::before_copy(sources.all(), &covered).await?;
+    survey.print();
     let mut is_supported = check_database(&mut sources).await?;
     for number in others {
         let places: Vec<_> = places.iter().map(|it| it.with_database(number)).collect();
@@ -109,18 +110,25 @@ async fn check_page(
 ) -> Result<BTreeMap<Bytes, String>> {
     let mut problems = BTreeMap::new();
     let mut missing = Vec::new();
-    let mut strings = Vec::new();
+    let (mut strings, mut sets) = (Vec::new(), Vec::new());
     for reading in heads(source, keys).await? {
         let key = reading.key.to_vec();
         match (reading.failure, reading.kind) {
             (Some(reason), _) => drop(problems.insert(key, reason)),
             (None, None) => missing.push(key),
             (None, Some(Kind::String)) => strings.push(key),
+            (None, Some(Kind::Set)) if source.dialect.member_expiry.is_some() => sets.push(key),
             (None, Some(_)) => {}
         }
     }
     for key in scan.hidden(source, missing).await? {
         problems.insert(key, HIDDEN.to_owned());
+    }
+    for (key, summary) in sets
+        .iter()
+        .zip(summaries(source, &sets, Purpose::Copy).await?)
+    {
+        problems.extend(summary.err().map(|reason| (key.clone(), reason)));
     }
     if source.dialect.pika().is_some() {
         for key in hyperloglogs(source, strings).await? {

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result};
 use tandem_proto::admin::{AdminCommand, KeyChangesCommand};
 use tandem_proto::value::{Value, decode};
 
+use super::journal::Journal;
 use super::transfer::{Mode, Outcome, copy_keys};
 use crate::exchange::{Bytes, Request, errors, list, tuple, word, words};
 use crate::keyspace::remote::Remote;
@@ -95,13 +96,23 @@ impl LargeKeyCopy {
             }
             Cause::Change | Cause::Difference | Cause::Scan => LARGE_BYTES,
         };
-        let mut outcome =
-            copy_keys(source, target, &keys, Mode::UpTo(bytes_max), &mut on_bytes).await?;
+        // The target of a cut-over has no clients yet.
+        let journal = &mut Journal::default();
+        let mut outcome = copy_keys(
+            source,
+            target,
+            &keys,
+            Mode::UpTo(bytes_max),
+            journal,
+            &mut on_bytes,
+        )
+        .await?;
         for keys in std::mem::take(&mut outcome.large).chunks(STEP_KEYS) {
             source
                 .ask(&args(KeyChangesCommand::Follow(keys.to_vec())))
                 .await?;
-            let step = copy_keys(source, target, keys, Mode::Followed, &mut on_bytes).await?;
+            let step =
+                copy_keys(source, target, keys, Mode::Followed, journal, &mut on_bytes).await?;
             let copied = keys.iter().filter(|key| !step.failures.contains_key(*key));
             self.followed
                 .extend(copied.map(|key| (key.clone(), Instant::now())));

@@ -16,13 +16,13 @@ pub(crate) struct CopyOptions {
     pub(super) pair: Pair,
     /// Only report the data and commands of the source that Tandem lacks. No target is needed
     #[arg(long, conflicts_with_all = ["state", "no_follow", "follow", "assume_notifications"])]
-    #[arg(conflicts_with_all = ["hand_over", "allow_deletions"])]
+    #[arg(conflicts_with_all = ["hand_over", "allow_deletions", "replace"])]
     pub(super) check: bool,
-    /// Copy every database that has keys, into the database with the same number
+    /// Fail if a URL names a database. Without one, every database that has keys is copied anyway
     #[arg(long, conflicts_with_all = ["database", "other_database", "hand_over", "check"])]
     pub(super) all_databases: bool,
-    /// File from which an interrupted copy resumes [default: tandem-copy-DATABASE.json]. With --all-databases, the
-    /// number of each is appended
+    /// File from which an interrupted copy resumes [default: tandem-copy-DATABASE.json]. The number of each
+    /// further database is appended
     #[arg(long, value_name = "FILE")]
     pub(super) state: Option<PathBuf>,
     /// Copy and verify without following changes. Writes to the source must have stopped
@@ -50,9 +50,17 @@ pub(crate) struct CopyOptions {
     /// Resume even if that deletes most keys of the target, because the source no longer has them
     #[arg(long)]
     pub(super) allow_deletions: bool,
+    /// Resume even if that undoes what clients have written to the target, and replace its libraries of functions
+    #[arg(long, conflicts_with = "hand_over")]
+    pub(super) replace: bool,
 }
 
 impl CopyOptions {
+    /// Whether every database that has keys is copied, into the database with the same number.
+    pub(super) fn takes_all(&self) -> bool {
+        self.all_databases || !(self.hand_over || self.pair.names_database())
+    }
+
     /// Returns the way to follow the source; `None` if it is not followed.
     pub(super) fn following(&self) -> Option<Following> {
         if self.no_follow {
@@ -69,7 +77,9 @@ impl CopyOptions {
     /// Returns the path of the state for a database of the target.
     pub(super) fn state_path(&self, database: u32) -> PathBuf {
         match &self.state {
-            Some(path) if self.all_databases => path.with_added_extension(database.to_string()),
+            Some(path) if self.all_databases || (self.takes_all() && database != 0) => {
+                path.with_added_extension(database.to_string())
+            }
             Some(path) => path.clone(),
             None => format!("tandem-copy-{database}.json").into(),
         }

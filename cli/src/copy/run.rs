@@ -20,13 +20,14 @@ use tandem_operator_core::view;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::sleep;
 
-use super::checks::{DATABASES_MAX, other_databases};
 use super::chore::Chore;
 use super::copier::{Copier, POLL_INTERVAL};
+use super::functions::copy_functions;
 use super::inspection;
 use super::options::CopyOptions;
-use super::survey::Survey;
+use super::survey::{Occasion, Survey};
 use super::verification::Verdict;
+use crate::keyspace::databases::{DATABASES_MAX, all_databases, other_databases};
 use crate::keyspace::pair::Place;
 use crate::keyspace::remote::Remote;
 
@@ -46,25 +47,18 @@ enum Standing {
 pub(crate) async fn run(options: CopyOptions) -> Result<ExitCode> {
     let (here, others) = options.pair.clone().resolve()?;
     if options.check {
-        return inspection::run(&others).await;
+        return inspection::run(&others, options.takes_all()).await;
     }
     if options.hand_over {
         return hand_over(&options, &here, &others).await;
     }
     let mut copiers = open_all(&options, &here, &others).await?;
-    survey(&mut copiers).await?.print();
-    let is_complete = copy(&mut copiers, options.all_databases).await;
+    survey(&mut copiers, Occasion::Start).await?.print();
+    let is_complete = copy(&mut copiers, &options).await;
     if is_complete.context("the copy is incomplete; the same command resumes it")? {
         return Ok(view::exit_code());
     }
-    let paths = copiers
-        .iter()
-        .map(|it| format!("`{}`", it.file.path.display()));
-    view::put(&format!(
-        "The same command resumes the copy. If you move the clients anyway, first delete {}, because resuming would \
-         undo their writes.\n",
-        paths.collect::<Vec<_>>().join(", ")
-    ));
+    view::put("The same command resumes the copy, until clients write to the target.\n");
     Ok(EXIT_DIFFERENT.into())
 }
 
@@ -73,7 +67,7 @@ async fn hand_over(options: &CopyOptions, here: &Place, others: &[Place]) -> Res
         others.len() == 1,
         "--hand-over takes one source; leave out the others"
     );
-    let Some(mut copier) = Copier::open(options, here, others).await? else {
+    let Some(mut copier) = Copier::open(options, here, others, false).await? else {
         view::put("the cluster has taken over already\n");
         return Ok(view::exit_code());
     };
@@ -91,8 +85,10 @@ async fn hand_over(options: &CopyOptions, here: &Place, others: &[Place]) -> Res
 
 /// Returns a copier for each database, and so at least one.
 async fn open_all(options: &CopyOptions, here: &Place, others: &[Place]) -> Result<Vec<Copier>> {
-    if !options.all_databases {
-        return Ok(Vec::from_iter(Copier::open(options, here, others).await?));
+    if !options.takes_all() {
+        return Ok(Vec::from_iter(
+            Copier::open(options, here, others, false).await?,
+        ));
     }
     ensure!(
         others.iter().chain([here]).all(|it| it.database == 0),
@@ -100,18 +96,22 @@ async fn open_all(options: &CopyOptions, here: &Place, others: &[Place]) -> Resu
     );
     // The source may have emptied a database since an earlier run copied it.
     let begun = (0..DATABASES_MAX).filter(|it| options.state_path(*it).exists());
-    let mut numbers: BTreeSet<u32> = begun.chain([0]).collect();
+    let mut numbers: BTreeSet<u32> = begun.collect();
     for place in others {
-        let found = other_databases(&mut Remote::open(place).await?, &BTreeSet::from([0])).await?;
-        numbers.extend(
-            found
-                .context("the source refuses INFO; allow it, or copy each --database by itself")?,
-        );
+        numbers.extend(all_databases(&mut Remote::open(place).await?).await?);
     }
-    let mut copiers = Vec::new();
+    let (mut copiers, are_several) = (Vec::new(), numbers.len() > 1);
     for number in numbers {
         let others: Vec<_> = others.iter().map(|it| it.with_database(number)).collect();
-        copiers.extend(Copier::open(options, &here.with_database(number), &others).await?);
+        let opened = Copier::open(options, &here.with_database(number), &others, are_several).await;
+        copiers.extend(match opened {
+            Err(error) if number != 0 => {
+                return Err(error.context(format!(
+                    "database {number} cannot be copied; to leave it out, name each other one with --database"
+                )));
+            }
+            opened => opened?,
+        });
     }
     Ok(copiers)
 }
@@ -125,10 +125,10 @@ fn covered_databases(copiers: &mut [Copier]) -> BTreeSet<u32> {
     covered
 }
 
-async fn survey(copiers: &mut [Copier]) -> Result<Survey> {
+async fn survey(copiers: &mut [Copier], occasion: Occasion) -> Result<Survey> {
     let covered = covered_databases(copiers);
     let first = &mut copiers[0];
-    let mut survey = Survey::of(first.sources.all(), &mut first.target, &covered).await?;
+    let mut survey = Survey::of(first.sources.all(), &mut first.target, &covered, occasion).await?;
     for copier in copiers {
         for source in copier.sources.all() {
             survey.add_shared_names(source);
@@ -138,7 +138,8 @@ async fn survey(copiers: &mut [Copier]) -> Result<Survey> {
 }
 
 /// Returns whether the target equals the source.
-async fn copy(copiers: &mut [Copier], needs_all_databases: bool) -> Result<bool> {
+async fn copy(copiers: &mut [Copier], options: &CopyOptions) -> Result<bool> {
+    let needs_all_databases = options.takes_all();
     let verdicts = if copiers.iter().all(|it| it.feeds.is_empty()) {
         try_join_all(copiers.iter_mut().map(Copier::scan)).await?;
         try_join_all(copiers.iter_mut().map(Copier::verify)).await?
@@ -149,7 +150,9 @@ async fn copy(copiers: &mut [Copier], needs_all_databases: bool) -> Result<bool>
             _ = interrupt.recv() => bail!("the verification was interrupted"),
         }
     };
-    let survey = survey(copiers).await?;
+    let first = &mut copiers[0];
+    copy_functions(first.sources.all(), &mut first.target, options.replace).await?;
+    let survey = survey(copiers, Occasion::End).await?;
     let mut key_count = Some(0);
     for verdict in verdicts {
         match verdict {
@@ -167,11 +170,12 @@ async fn copy(copiers: &mut [Copier], needs_all_databases: bool) -> Result<bool>
         view::put("A database has got its first keys during the copy.\n");
         return Ok(false);
     }
-    for copier in copiers {
+    let is_complete = !survey.has_left_data();
+    for copier in copiers.iter().filter(|_| is_complete) {
         copier.file.remove()?;
     }
     survey.conclude(key_count);
-    Ok(true)
+    Ok(is_complete)
 }
 
 /// Copies all keys, and then their changes until the user asks for the cut-over.

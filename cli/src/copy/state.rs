@@ -1,4 +1,4 @@
-//! The file from which a copy resumes. It also proves that the keys of the target belong to this copy.
+//! The file from which a copy resumes.
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
@@ -8,6 +8,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde::{Deserialize, Serialize};
 use tandem_local::files::atomic::{Durable, write_atomically};
 
+use super::journal::Journal;
 use crate::keyspace::scan::Scan;
 
 /// Progress of a copy. It is saved only after the target has acknowledged all that it describes.
@@ -32,6 +33,7 @@ pub(super) struct StateFile {
     pub(super) path: PathBuf,
     /// A separate file, because each save replaces the state's. `None` if nothing is saved.
     lock: Option<File>,
+    pub(super) journal: Journal,
 }
 
 impl StateFile {
@@ -40,6 +42,7 @@ impl StateFile {
         Self {
             path: PathBuf::new(),
             lock: None,
+            journal: Journal::default(),
         }
     }
 
@@ -59,7 +62,12 @@ impl StateFile {
         Ok(Self {
             path: path.to_owned(),
             lock: Some(lock),
+            journal: Journal::default(),
         })
+    }
+
+    pub(super) fn journal_path(&self) -> PathBuf {
+        self.path.with_added_extension("journal")
     }
 
     /// Returns the saved state, if there is one. Fails if it belongs to another route.
@@ -80,20 +88,24 @@ impl StateFile {
         Ok(Some(state))
     }
 
-    pub(super) fn save(&self, state: &State) -> Result<()> {
+    pub(super) fn save(&mut self, state: &State) -> Result<()> {
         if self.lock.is_none() {
             return Ok(());
         }
-        Ok(write_atomically(
-            &self.path,
-            &serde_json::to_vec(state)?,
-            Durable::Yes,
-        )?)
+        let bytes = serde_json::to_vec(state)?;
+        if let Err(error) = write_atomically(&self.path, &bytes, Durable::Yes) {
+            // The journal may have filled the disk.
+            self.journal.give_up(&error.to_string());
+            write_atomically(&self.path, &bytes, Durable::Yes)?;
+        }
+        Ok(())
     }
 
     /// Removes the state, so that the same command cannot overwrite what clients write to the target from now on.
     pub(super) fn remove(&self) -> Result<()> {
-        for path in [&self.path, &self.path.with_added_extension("lock")] {
+        let journal = self.journal.is_kept().then(|| self.journal_path());
+        let own = [self.path.clone(), self.path.with_added_extension("lock")];
+        for path in own.iter().chain(&journal) {
             fs::remove_file(path)
                 .with_context(|| format!("failed to remove `{}`", path.display()))?;
         }

@@ -9,8 +9,9 @@ use tandem_proto::shards::Successor;
 use tandem_proto::value::Value;
 use tandem_proto::{Address, parse_host};
 
-use super::checks::{MARK, ensure_empty, ensure_related, other_databases};
+use super::checks::{MARK, ensure_empty, ensure_related};
 use crate::exchange::word;
+use crate::keyspace::databases::other_databases;
 use crate::keyspace::remote::Remote;
 use crate::keyspace::router::Topology;
 use crate::keyspace::sources::Sources;

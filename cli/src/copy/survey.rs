@@ -1,6 +1,6 @@
 //! Finds the data and the commands of the source that applications would miss after a copy of its keys.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use anyhow::Result;
 use tandem_config::LIMITED_USER;
@@ -9,12 +9,20 @@ use tandem_operator_core::view;
 use tandem_proto::Code;
 use tandem_proto::value::Value;
 
-use super::checks::other_databases;
-use crate::exchange::{errors, field, info_field};
+use crate::exchange::{errors, info_field};
+use crate::keyspace::databases::other_databases;
 use crate::keyspace::pika::{SeveralTypes, renamed};
 use crate::keyspace::remote::Remote;
+use crate::libraries::{LIST, Libraries, differing, in_reply};
 
-const LIST_LIBRARIES: [&str; 3] = ["FUNCTION", "LIST", "WITHCODE"];
+/// The point of a copy at which a survey is made.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Occasion {
+    /// The functions have yet to be copied.
+    #[default]
+    Start,
+    End,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Concern {
@@ -24,6 +32,8 @@ enum Concern {
     Pending,
     /// The target cannot do something that the source does.
     Unsupported,
+    /// The copy leaves out data that the source has.
+    Left,
 }
 
 /// The things that the target of a copy already has. The default stands for an empty Tandem.
@@ -32,7 +42,8 @@ struct Inventory {
     /// Whether it is another server than Tandem.
     is_foreign: bool,
     databases: BTreeSet<u32>,
-    libraries: BTreeMap<String, Option<Value>>,
+    libraries: Libraries,
+    occasion: Occasion,
     users: BTreeSet<String>,
     indexes: BTreeSet<String>,
 }
@@ -51,12 +62,14 @@ impl Survey {
         sources: &mut [Remote],
         target: &mut Remote,
         covered: &BTreeSet<u32>,
+        occasion: Occasion,
     ) -> Result<Self> {
         let server = target.info("server").await?;
         let mut present = Inventory {
             is_foreign: server.is_some_and(|it| info_field(&it, "tandem_version").is_none()),
             databases: other_databases(target, covered).await?.unwrap_or_default(),
-            libraries: libraries(&target.call(&LIST_LIBRARIES).await?),
+            libraries: in_reply(&target.call(&LIST).await?).unwrap_or_default(),
+            occasion,
             users: names_in(&[target.call(&["ACL", "USERS"]).await?]),
             indexes: BTreeSet::new(),
         };
@@ -67,9 +80,11 @@ impl Survey {
     }
 
     /// Surveys sources that are going to be copied into an empty Tandem.
-    pub(super) async fn before_copy(sources: &mut [Remote]) -> Result<Self> {
-        let covered = sources.iter().map(|it| it.database).collect();
-        Self::against(sources, &Inventory::default(), &covered).await
+    pub(super) async fn before_copy(
+        sources: &mut [Remote],
+        covered: &BTreeSet<u32>,
+    ) -> Result<Self> {
+        Self::against(sources, &Inventory::default(), covered).await
     }
 
     async fn against(
@@ -118,14 +133,19 @@ impl Survey {
 
     /// Whether the target cannot do something that a source does.
     pub(super) fn has_unsupported(&self) -> bool {
-        self.has(Concern::Unsupported)
+        self.has(Concern::Unsupported) || self.has_left_data()
+    }
+
+    /// Whether the target lacks functions or search indexes of a source.
+    pub(super) fn has_left_data(&self) -> bool {
+        self.has(Concern::Left)
     }
 
     pub(super) fn print(&self) {
         for (concern, text) in &self.findings {
             let label = match concern {
                 Concern::Unknown | Concern::Pending => "note",
-                Concern::Unsupported => "warning",
+                Concern::Unsupported | Concern::Left => "warning",
             };
             view::put(&format!("{label}: {text}\n"));
         }
@@ -135,7 +155,7 @@ impl Survey {
     pub(super) fn conclude(&self, key_count: Option<u64>) {
         let advice = if self.findings.is_empty() {
             "Clients can move now."
-        } else if self.has(Concern::Pending) || self.has(Concern::Unsupported) {
+        } else if self.has(Concern::Pending) || self.has_unsupported() {
             "Resolve the following before you move the clients."
         } else {
             "Clients can move now, unless a note below applies."
@@ -176,9 +196,8 @@ impl Survey {
                 );
                 self.add(Concern::Unknown, text);
             } else {
-                let text = format!(
-                    "database {number} has keys too; copy it with --database {number}, or use --all-databases"
-                );
+                let text =
+                    format!("database {number} has keys too; copy it with --database {number}");
                 self.add(Concern::Pending, text);
             }
         }
@@ -186,20 +205,31 @@ impl Survey {
     }
 
     async fn check_functions(&mut self, source: &mut Remote, present: &Inventory) -> Result<()> {
-        let reply = source.call(&LIST_LIBRARIES).await?;
-        let mut missing = libraries(&reply);
-        missing.retain(|name, code| present.libraries.get(name) != Some(&*code));
-        if !missing.is_empty() {
-            let names = missing.into_keys().collect::<Vec<_>>().join(", ");
-            let text =
-                format!("the source has functions; load them with FUNCTION LOAD REPLACE: {names}");
-            self.add(Concern::Pending, text);
-        } else if is_forbidden(&reply)
-            || (reply.as_error().is_some() && source.dialect.has_expiry_time)
-        {
-            let text =
-                "the source refuses FUNCTION LIST, so it is unknown whether it has functions";
-            self.add(Concern::Unknown, text);
+        let reply = source.call(&LIST).await?;
+        if let Some(mut wanted) = in_reply(&reply) {
+            if present.occasion == Occasion::Start {
+                wanted.retain(|name, _| present.libraries.contains_key(name));
+            }
+            let names = differing(&wanted, &present.libraries).join(", ");
+            if !names.is_empty() {
+                let text = format!(
+                    "the target lacks the source's version of libraries; add --replace, or load them with FUNCTION \
+                     LOAD REPLACE: {names}"
+                );
+                self.add(Concern::Left, text);
+            }
+        } else if is_forbidden(&reply) || source.dialect.has_expiry_time {
+            let memory = source.info("memory").await?.unwrap_or_default();
+            let count =
+                info_field(&memory, "number_of_libraries").and_then(|it| it.parse::<usize>().ok());
+            if count.is_some_and(|it| it > present.libraries.len()) {
+                let text = "the source has functions, but refuses FUNCTION LIST; allow it, or load them yourself";
+                self.add(Concern::Left, text);
+            } else {
+                let text =
+                    "the source refuses FUNCTION LIST, so it is unknown whether it has functions";
+                self.add(Concern::Unknown, text);
+            }
         }
         Ok(())
     }
@@ -224,9 +254,9 @@ impl Survey {
             Some(names) if present.is_foreign => {
                 let text =
                     format!("the source has search indexes; create them with FT.CREATE: {names}");
-                self.add(Concern::Pending, text);
+                self.add(Concern::Left, text);
             }
-            Some(names) => self.add(Concern::Unsupported, format!("{SEARCH_INDEXES}: {names}")),
+            Some(names) => self.add(Concern::Left, format!("{SEARCH_INDEXES}: {names}")),
             // Only a server that has a command checks the permission for it.
             None if replies.iter().any(is_forbidden) => {
                 let text = "the source may have search indexes, which are not copied; allow FT._LIST to find out";
@@ -238,11 +268,24 @@ impl Survey {
     }
 
     async fn check_commands(&mut self, sources: &mut [Remote]) -> Result<()> {
-        let mut replies = Vec::new();
+        let (mut replies, mut own) = (Vec::new(), Vec::new());
         for source in sources {
             replies.extend(source.call_each(&[b"INFO", b"commandstats"]).await?);
+            // The copy runs that command itself.
+            own.extend(
+                source
+                    .dialect
+                    .member_expiry
+                    .map(|it| format!("cmdstat_{}:", it.to_lowercase())),
+            );
         }
-        if let Some(text) = missing_commands(replies.iter().filter_map(Value::as_str)) {
+        let lines = replies
+            .iter()
+            .filter_map(Value::as_str)
+            .flat_map(str::lines);
+        if let Some(text) =
+            missing_commands(lines.filter(|line| !own.iter().any(|it| line.starts_with(it))))
+        {
             self.add(Concern::Unsupported, text);
         } else if errors(&replies).next().is_some() {
             let text = "the source refuses INFO, so it is unknown whether it runs commands that Tandem lacks";
@@ -254,19 +297,6 @@ impl Survey {
 
 fn is_forbidden(reply: &Value) -> bool {
     reply.to_refusal().is_some_and(|it| it.code == Code::NoPerm)
-}
-
-/// Returns the code of each library in a reply to [`LIST_LIBRARIES`].
-fn libraries(reply: &Value) -> BTreeMap<String, Option<Value>> {
-    let mut codes = BTreeMap::new();
-    for library in reply.as_elements().unwrap_or_default() {
-        let code = field(library, "library_code").cloned();
-        codes.insert(
-            name(field(library, "library_name").unwrap_or(library)),
-            code,
-        );
-    }
-    codes
 }
 
 /// Returns the names in replies to `FT._LIST` or `ACL USERS`.

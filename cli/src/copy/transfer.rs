@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use anyhow::{Result, ensure};
 use tandem_merge::Kind;
 
+use super::journal::{Journal, Trace};
 use crate::exchange::{Bytes, Request};
 use crate::keyspace::dialect::Dialect;
 use crate::keyspace::late::LateSupport;
-use crate::keyspace::part::Part;
+use crate::keyspace::part::{Digest, Part};
 use crate::keyspace::pika::Pika;
 use crate::keyspace::reading::{Purpose, Reading, advance};
 use crate::keyspace::remote::Remote;
@@ -71,13 +72,14 @@ pub(super) async fn copy_keys(
     target: &mut Remote,
     keys: &[Bytes],
     mode: Mode,
+    journal: &mut Journal,
     mut on_bytes: impl FnMut(usize),
 ) -> Result<Outcome> {
     let mut outcome = Outcome::default();
     for keys in keys.chunks(source.pace.keys()) {
         let mut readings: Vec<_> = keys.iter().map(|key| mode.begin(key)).collect();
         for attempt in 1..=ATTEMPTS {
-            copy_batch(source, target, &mut readings, mode, &mut on_bytes).await?;
+            copy_batch(source, target, &mut readings, mode, journal, &mut on_bytes).await?;
             for reading in std::mem::take(&mut readings) {
                 match reading.failure {
                     Some(_) if attempt < ATTEMPTS => readings.push(mode.begin(reading.key)),
@@ -97,12 +99,13 @@ async fn copy_batch(
     target: &mut Remote,
     readings: &mut [Reading<'_>],
     mode: Mode,
+    journal: &mut Journal,
     on_bytes: &mut impl FnMut(usize),
 ) -> Result<()> {
-    let mut stages = vec![Stage::Held; readings.len()];
+    let mut stages = vec![(Stage::Held, Digest::default()); readings.len()];
     while advance(source, readings).await? {
         let (mut request, mut counts, mut bytes) = (Request::default(), Vec::new(), 0);
-        for (reading, stage) in readings.iter_mut().zip(&mut stages) {
+        for (reading, (stage, digest)) in readings.iter_mut().zip(&mut stages) {
             if mode.excludes(reading) {
                 reading.abandon();
                 *stage = Stage::Written;
@@ -119,10 +122,16 @@ async fn copy_batch(
                 reading.fail(error.to_string());
             }
             let before = request.count;
-            bytes += write(reading, stage, target.dialect, &mut request);
+            bytes += write(
+                reading,
+                (stage, digest),
+                target.dialect,
+                journal,
+                &mut request,
+            );
             counts.push(request.count - before);
         }
-        let replies = target.send(&request).await?;
+        let replies = journal.record(target.send(&request)).await?;
         let mut rest = replies.as_slice();
         for (reading, count) in readings.iter_mut().zip(counts) {
             if let Some(refusal) = target.refusal(rest.split_off(..count).unwrap_or_default())? {
@@ -132,7 +141,8 @@ async fn copy_batch(
         on_bytes(bytes);
     }
     for reading in readings.iter().filter(|reading| reading.failure.is_some()) {
-        let reply = target.call(&[b"DEL", reading.key]).await?;
+        journal.intend(reading.key, Trace::ABSENT);
+        let reply = journal.record(target.call(&[b"DEL", reading.key])).await?;
         // A name that is too long is refused again.
         target.refusal(&[reply])?;
     }
@@ -160,8 +170,9 @@ fn check_for_pika(reading: &Reading<'_>, pika: Pika) -> Result<()> {
 /// Appends the commands for the parts that are due, and returns their size.
 fn write(
     reading: &mut Reading<'_>,
-    stage: &mut Stage,
+    (stage, digest): (&mut Stage, &mut Digest),
     target: Dialect,
+    journal: &mut Journal,
     request: &mut Request,
 ) -> usize {
     let (key, bytes) = (reading.key, reading.parts.iter().map(Part::size).sum());
@@ -180,8 +191,20 @@ fn write(
     }
     for part in reading.parts.drain(..) {
         part.write(key, target, request);
+        if journal.is_kept() {
+            digest.add(&part);
+        }
+    }
+    if !is_atomic {
+        journal.intend(key, Trace::ANY);
     }
     if reading.has_ended() {
+        let trace = Trace::of(reading, std::mem::take(digest).finish(), target);
+        if is_atomic {
+            journal.intend(key, trace);
+        } else {
+            journal.complete(key, trace);
+        }
         for late in &reading.late {
             late.write(key, request);
         }

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use tokio::time::sleep;
 
-use super::checks::{MARK, ensure_current};
+use super::checks::{MARK, await_primary, ensure_current};
 use super::copier::{Copier, POLL_INTERVAL, Round};
 use super::feed::{Feed, Following};
 use super::large_keys::Cause;
@@ -120,6 +120,10 @@ impl Copier {
     pub(super) async fn verify(&mut self) -> Result<Verdict> {
         for feed in self.feeds.iter_mut().chain(&mut self.target_feed) {
             feed.expect_quiet();
+        }
+        for source in self.sources.all() {
+            ensure_current(source).await?;
+            await_primary(source).await?;
         }
         let mut pass_count = 0;
         for _ in 0..ROUNDS_MAX {

@@ -26,7 +26,7 @@ struct TargetOptions {
     /// Deprecated form of --server 127.0.0.1:PORT
     #[arg(long)]
     port: Option<u16>,
-    /// Print the commands for `redis-cli --pipe` instead of sending them
+    /// Print the commands for `redis-cli --pipe` instead of sending them. They replace existing keys
     #[arg(long, conflicts_with_all = ["host", "port"])]
     print: bool,
 }

@@ -36,6 +36,8 @@ pub(crate) struct Dialect {
     /// Whether it has `PEXPIRETIME`. Otherwise, expiry times are estimated from `PTTL`.
     pub(crate) has_expiry_time: bool,
     pub(crate) has_field_expiry: bool,
+    /// The command that reads the expiry times of the members of a set, if they can have any.
+    pub(crate) member_expiry: Option<&'static str>,
     pub(crate) late: LateSupport,
     /// Whether the counters of streams are left out, because the server that gets them cannot set them.
     pub(crate) omits_stream_counters: bool,
@@ -55,6 +57,11 @@ impl Dialect {
             Product::Pika(pika) => Some(pika),
             _ => None,
         }
+    }
+
+    /// Whether an expiry time that is written to it is read back exactly.
+    pub(crate) fn keeps_exact_expiry(self) -> bool {
+        self.has_expiry_time && self.pika().is_none()
     }
 
     /// Whether `DBSIZE` and `INFO keyspace` are current. Kvrocks and Pika report the result of an earlier scan.

@@ -25,7 +25,7 @@ pub(crate) struct Pair {
     /// As --tls-dir, for the other server
     #[arg(long, value_name = "DIR")]
     other_tls_dir: Option<PathBuf>,
-    /// Number of the database at --server [default: 0]
+    /// Only the database with this number at --server [default: all that have keys]
     #[arg(long)]
     database: Option<u32>,
     /// Its number on the other server [default: the same]
@@ -71,6 +71,23 @@ impl Place {
 }
 
 impl Pair {
+    /// Whether an option or a URL names a database.
+    pub(crate) fn names_database(&self) -> bool {
+        let is_named = |server: &Server| {
+            let mut endpoint = Endpoint {
+                server: server.clone(),
+                ..self.endpoint.clone()
+            };
+            matches!(endpoint.take_database(None), Ok(Some(_)))
+        };
+        self.database.or(self.other_database).is_some()
+            || self
+                .other
+                .iter()
+                .chain([&self.endpoint.server])
+                .any(is_named)
+    }
+
     /// Returns `--server`, and the other servers, of which there is at least one.
     pub(crate) fn resolve(mut self) -> Result<(Place, Vec<Place>)> {
         let database = self.endpoint.take_database(self.database)?.unwrap_or(0);

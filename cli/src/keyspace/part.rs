@@ -76,7 +76,7 @@ impl Part {
 }
 
 /// Digest of the parts of one value.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct Digest {
     ordered: Sha256,
     /// Sum of the hashes of the elements without order.
@@ -84,7 +84,7 @@ pub(crate) struct Digest {
 }
 
 impl Digest {
-    pub(super) fn add(&mut self, part: &Part) {
+    pub(crate) fn add(&mut self, part: &Part) {
         match part {
             // A header has options and rounded numbers that do not affect the content.
             Part::Chunk { iterator: 1, .. } => {}
@@ -112,7 +112,7 @@ impl Digest {
         self.unordered = self.unordered.wrapping_add(truncate(hasher));
     }
 
-    pub(super) fn finish(self) -> u128 {
+    pub(crate) fn finish(self) -> u128 {
         self.unordered.wrapping_add(truncate(self.ordered))
     }
 }

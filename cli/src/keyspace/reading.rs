@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use tandem_execute::{KeyCommand, normalized_json};
 use tandem_merge::Kind;
 use tandem_proto::number::{parse_f64, shortest};
+use tandem_proto::shards::slot_of;
 use tandem_proto::value::Value;
 
 use super::dialect::Dialect;
@@ -43,6 +44,8 @@ enum Step {
         cursor: Bytes,
     },
     FieldExpiry(Vec<Bytes>),
+    /// Makes sure with this command that members of a set do not expire.
+    MemberExpiry(&'static str, Vec<Bytes>),
     Stream(stream::Step),
     Document,
     /// The chunk of a Bloom filter that follows this iterator.
@@ -240,6 +243,12 @@ impl<'k> Reading<'k> {
                 words.extend(fields.iter().map(Vec::as_slice));
                 request.push(&words);
             }
+            Step::MemberExpiry(command, members) => {
+                let count = text(members.len());
+                let mut words: Vec<&[u8]> = vec![command.as_bytes(), key, b"MEMBERS", &count];
+                words.extend(members.iter().map(Vec::as_slice));
+                request.push_for(Some(slot_of(key)), &words);
+            }
             Step::Stream(step) => step.request(key, &text(self.count), request),
             Step::Document => request.push(&[b"JSON.GET", key]),
             Step::Chunk(iterator) => {
@@ -316,6 +325,12 @@ impl<'k> Reading<'k> {
                     }
                 }
             }
+            Step::MemberExpiry(..) => ensure!(
+                list(reply()?)?
+                    .iter()
+                    .all(|it| matches!(it.as_integer(), Some(-1 | -2))),
+                "members of this set expire, which Tandem cannot store; remove their expiry times, or use a hash"
+            ),
             Step::Document => self.accept_document(reply()?)?,
             Step::Chunk(_) => self.accept_chunk(reply()?)?,
             Step::Stream(step) => {
@@ -445,6 +460,12 @@ impl<'k> Reading<'k> {
                 words.iter().step_by(2).cloned().collect(),
             ));
         }
+        if let Some(command) = dialect.member_expiry
+            && self.kind == Some(Kind::Set)
+            && !words.is_empty()
+        {
+            self.steps.push(Step::MemberExpiry(command, words.clone()));
+        }
         if self.kind == Some(Kind::Zset) {
             for [member, score] in words.as_chunks_mut().0 {
                 // Servers print the same score differently. Adding zero removes the sign of -0.
@@ -477,6 +498,6 @@ fn text(reply: Value) -> Result<Bytes> {
     }
 }
 
-pub(super) fn now_ms() -> i64 {
+pub(crate) fn now_ms() -> i64 {
     jiff::Timestamp::now().as_millisecond()
 }

@@ -7,6 +7,7 @@ use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline};
 use tandem_operator_core::view;
 use tandem_proto::Code;
+use tandem_proto::shards::slot_of;
 use tandem_proto::value::{Value, encode_command};
 
 use super::dialect::{Dialect, Product};
@@ -169,7 +170,27 @@ impl Remote {
                 self.address
             );
         }
+        if matches!(self.dialect.product, Product::Redis) {
+            self.dialect.member_expiry = self.probe_member_expiry().await?;
+        }
         Ok(())
+    }
+
+    async fn probe_member_expiry(&mut self) -> Result<Option<&'static str>> {
+        for command in ["SPEXPIRETIME", "STTL"] {
+            let mut request = Request::default();
+            let words = [command, PROBE_KEY, "MEMBERS", "1", "m"].map(str::as_bytes);
+            request.push_for(Some(slot_of(PROBE_KEY.as_bytes())), &words);
+            let refusal = self
+                .send(&request)
+                .await?
+                .iter()
+                .find_map(Value::to_refusal);
+            if refusal.is_none_or(|it| it.code == Code::NoPerm) {
+                return Ok(Some(command));
+            }
+        }
+        Ok(None)
     }
 
     pub(crate) async fn select(&mut self, database: u32) -> Result<()> {

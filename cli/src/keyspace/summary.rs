@@ -11,8 +11,8 @@ use super::remote::Remote;
 use crate::exchange::Bytes;
 
 pub(crate) struct Summary {
-    pub(super) kind: Option<Kind>,
-    pub(super) digest: u128,
+    pub(crate) kind: Option<Kind>,
+    pub(crate) digest: u128,
     pub(super) length: Option<i64>,
     pub(super) has_expiring_fields: bool,
     /// Size of the replies.
@@ -20,7 +20,7 @@ pub(crate) struct Summary {
     pub(super) omitted: Option<u128>,
     pub(super) late: Vec<LateEntries>,
     /// `i64::MAX` for a key that does not expire.
-    pub(super) expires_at_ms: i64,
+    pub(crate) expires_at_ms: i64,
     pub(crate) shape: Shape,
 }
 

@@ -11,7 +11,12 @@ use tandem_support::reference::Redis;
 
 fn export(port: u16, file: &Path, options: &[&str]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tandem"));
-    command.args(["export", "--server", &format!("127.0.0.1:{port}")]);
+    command.args([
+        "export",
+        "--replace",
+        "--server",
+        &format!("127.0.0.1:{port}"),
+    ]);
     command.arg(file).args(options).output().unwrap()
 }
 

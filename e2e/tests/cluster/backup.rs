@@ -64,7 +64,8 @@ fn a_deleted_resource_is_restored_from_its_backups() {
     let list = stage
         .kubectl_tandem_says(&["backup", "dm", "--list"])
         .unwrap();
-    assert_eq!(list.lines().count(), 2, "{list}");
+    // The one by hand does not displace a scheduled one of the same minute.
+    assert!((2..=3).contains(&list.lines().count()), "{list}");
     assert!(
         !stage
             .kubectl_tandem(&["restore", "dm"])

@@ -5,7 +5,9 @@
 mod archive;
 mod azurite;
 mod object_store;
+mod partial;
 mod resume;
+mod retention;
 mod seaweed;
 mod sharded;
 pub(crate) mod store;
@@ -59,7 +61,7 @@ fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()
     ask::<()>(at, "FCALL fill 1 large")?;
     std::fs::create_dir_all(&store)?;
     for _ in 0..3 {
-        succeeds(at, &format!("backup {store} --keep 2"))?;
+        succeeds(at, &format!("backup {store} --keep 2 --interval 0s"))?;
     }
     for folder in std::fs::read_dir(&store)? {
         ensure!(folder?.metadata()?.mode() & 0o777 == 0o700);
@@ -152,7 +154,7 @@ fn an_instance_that_lacks_data_displaces_no_backup() -> Result<()> {
     let data_set = ("cluster-id", id.as_str());
     let old = Server::start(&[data_set])?;
     let store = store_of(&old);
-    let backup = format!("backup {store} --keep 1");
+    let backup = format!("backup {store} --keep 1 --interval 0s");
     ask::<()>(old.instance(), "SET k v")?;
     succeeds(old.instance(), &backup)?;
 

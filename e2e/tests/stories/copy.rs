@@ -7,7 +7,9 @@ mod hosted;
 mod kvrocks;
 mod late;
 mod pika;
+mod replacing;
 mod survey;
+mod wholeness;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -380,7 +382,7 @@ fn a_copy_without_notifications_says_so_and_compare_finds_later_changes() -> Res
     )?;
     let messages = [
         "writes to the source must stop",
-        "database 2 has keys",
+        "database 2: copying",
         "note: jobs: pending",
         "verified",
     ];
@@ -412,7 +414,8 @@ fn a_copy_without_notifications_says_so_and_compare_finds_later_changes() -> Res
     fs::write(&state, "{")?;
     Copying::start(source, &server, &options)?.ends_with(1, &["is not the state of a copy"])?;
     fs::remove_file(state)?;
-    Copying::start(source, &server, &options)?.ends_with(0, &["all 1 keys are equal"])
+    Copying::start(source, &server, &options)?
+        .ends_with(0, &["all 1 keys are equal", "database 0 has keys too"])
 }
 
 #[test]

@@ -119,7 +119,7 @@ fn a_flushall_after_a_failover_is_undone_from_an_azure_container() -> Result<()>
     undo_a_flushall_after_a_failover(&store)?;
     let (other, count) = (Server::start(&[])?, |list: String| list.lines().count());
     let before = count(store.run(other.instance(), "backup --list")?);
-    for command in ["backup", "backup --keep 1", "backup --verify"] {
+    for command in ["backup", "backup --keep 1 --interval 0s", "backup --verify"] {
         ask::<()>(other.instance(), "INCR n")?;
         store.run(other.instance(), command)?;
     }
@@ -270,7 +270,7 @@ fn retention_spares_the_backup_of_a_stopped_archive() -> Result<()> {
     let until = store.archive_one_write(at)?;
     moment();
     for _ in 0..2 {
-        store.run(at, "backup --keep 1")?;
+        store.run(at, "backup --keep 1 --interval 0s")?;
     }
     assert_eq!(store.restored(until)?.instance().keys()?, 1);
     assert_eq!(store.run(at, "backup --list")?.lines().count(), 3);

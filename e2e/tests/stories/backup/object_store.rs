@@ -141,7 +141,7 @@ fn backup_retention_and_restore_survive_failed_requests() -> Result<()> {
     })?;
     for (server, command) in [
         (&old, "backup"),
-        (&old, "backup gs://bucket/shop --keep 1"),
+        (&old, "backup gs://bucket/shop --keep 1 --interval 0s"),
         (&new, "restore"),
     ] {
         let output = tool(store, server, command)?;
@@ -180,7 +180,7 @@ fn stores_that_demand_or_refuse_a_checksum_need_no_option() -> Result<()> {
             request.answer(status, &body)
         })?;
         for is_kept in [false, has_lock] {
-            let output = tool(store, &server, "backup --keep 1")?;
+            let output = tool(store, &server, "backup --keep 1 --interval 0s")?;
             let text = String::from_utf8_lossy(&output.stdout);
             ensure!(
                 output.status.success() && text.contains("has locked it") == is_kept,

@@ -242,7 +242,7 @@ fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
 
     // The map names the old shard of partition 2, which still has an outdated copy.
     succeeds(given, &format!("{backup} --verify"))?;
-    succeeds(given, &format!("{backup} --keep 1"))?;
+    succeeds(given, &format!("{backup} --keep 1 --interval 0s"))?;
     ensure!(std::fs::read_dir(&store)?.count() == 1);
     old.complete(2)?;
     let mut last = Cluster::prepare(&["21", "22"], PARTITIONS)?;

@@ -53,7 +53,10 @@ impl Store {
     /// Starts an archiver, which is killed when it is dropped.
     pub(super) fn archive(&self, at: Instance) -> Result<ServerProcess> {
         let log = self.directory.path().join("output");
-        ServerProcess::spawn(&mut self.command(at, "archive --keep 2")?, &log)
+        ServerProcess::spawn(
+            &mut self.command(at, "archive --keep 2 --interval 0s")?,
+            &log,
+        )
     }
 
     /// Starts an archiver, and waits until the archive can restore the present.

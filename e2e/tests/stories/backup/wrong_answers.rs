@@ -180,7 +180,7 @@ fn one_wrong_answer_hides_no_backup_from_the_tools() -> Result<()> {
         for (at, command) in [
             (target.instance(), "restore"),
             (at, "backup --verify"),
-            (at, "backup --keep 3"),
+            (at, "backup --keep 3 --interval 0s"),
         ] {
             setup.begin_fault(&newest, answer, Turns::Odd);
             let output = setup.store.run(at, command);
@@ -213,7 +213,7 @@ fn nothing_is_deleted_or_chosen_while_a_manifest_is_refused() -> Result<()> {
     ] {
         setup.begin_fault(&oldest, answer, Turns::All);
         for (at, command) in [
-            (at, "backup --keep 1"),
+            (at, "backup --keep 1 --interval 0s"),
             (at, "backup --verify"),
             (target.instance(), "restore"),
         ] {

@@ -52,7 +52,7 @@ fn clients_can_move_only_when_the_target_has_the_functions() -> Result<()> {
     };
     load(&library.replace("'f'", "'older'"))?;
     Copying::start(source, &target, &[])?
-        .ends_with(0, &["equal. Resolve", "LOAD REPLACE: shop"])?;
+        .ends_with(3, &["equal. Resolve", "LOAD REPLACE: shop"])?;
     load(library)?;
     Copying::start(source, &target, &[])?.ends_with(0, &["Clients can move now."])?;
     run_all(source, &["ACL SETUSER app"])?;
@@ -77,7 +77,7 @@ fn an_index_that_is_created_during_a_copy_holds_the_clients_back() -> Result<()>
     )?;
     copying.process.signal(Signal::INT)?;
     copying.ends_with(
-        0,
+        3,
         &[
             "equal. Resolve",
             "search indexes, which Tandem lacks: products",

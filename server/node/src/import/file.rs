@@ -29,11 +29,9 @@ impl Snapshot {
             return Ok(None);
         }
         let mut other_database = None;
-        let mut note = |command: &[&[u8]]| {
-            if let [b"SELECT", number] = command
-                && *number != b"0"
-            {
-                other_database = Some(number.escape_ascii().to_string());
+        let mut note = |step: Step<'_>| {
+            if let Step::Select(number @ 1..) = step {
+                other_database = Some(number.to_string());
             }
             Ok(())
         };
@@ -75,26 +73,60 @@ impl Snapshot {
 
     /// Passes the commands for the keys and functions to `output`, and returns the number of keys.
     pub fn commands(&self, output: Output<'_>) -> anyhow::Result<u64> {
+        self.steps(&mut |step| step.command(output))
+    }
+
+    /// Passes the content to `visit`, and returns the number of keys.
+    pub fn steps(&self, visit: Visitor<'_>) -> anyhow::Result<u64> {
         let mut input = BufReader::new(&self.file);
         input.rewind()?;
-        convert(&mut RdbFile::open(&mut input)?, output)
+        convert(&mut RdbFile::open(&mut input)?, visit)
     }
 }
 
 type Output<'o> = &'o mut dyn FnMut(&[&[u8]]) -> anyhow::Result<()>;
 
-/// Passes the commands for RDB data to `output`, and returns the number of keys.
-fn convert(file: &mut RdbFile<impl io::Read>, output: Output<'_>) -> anyhow::Result<u64> {
+/// The next part of the content of a file.
+#[derive(Debug)]
+pub enum Step<'s> {
+    /// The code of a library of functions.
+    Library(&'s [u8]),
+    /// The following keys belong to this database.
+    Select(u32),
+    /// A command that writes a part of this key.
+    Write(&'s RdbKey, KeyCommand),
+    /// The value of this key is complete.
+    End(&'s RdbKey),
+}
+
+impl Step<'_> {
+    /// Passes its command to `output`, if it has one.
+    pub fn command(&self, output: Output<'_>) -> anyhow::Result<()> {
+        match self {
+            Self::Library(code) => output(&[b"FUNCTION", b"LOAD", b"REPLACE", code]),
+            Self::Select(number) => output(&[b"SELECT", number.to_string().as_bytes()]),
+            Self::Write(key, command) => output(&command.words(&key.name)),
+            Self::End(key) => key.expiry_ms.map_or(Ok(()), |unix_ms| {
+                output(&[b"PEXPIREAT", &key.name, unix_ms.to_string().as_bytes()])
+            }),
+        }
+    }
+}
+
+type Visitor<'v> = &'v mut dyn FnMut(Step<'_>) -> anyhow::Result<()>;
+
+/// Passes the content of RDB data to `visit`, and returns the number of keys.
+fn convert(file: &mut RdbFile<impl io::Read>, visit: Visitor<'_>) -> anyhow::Result<u64> {
     let (mut database, mut keys) = (None, 0);
     while let Some(item) = file.next_item()? {
         match item {
-            RdbItem::Library(code) => output(&[b"FUNCTION", b"LOAD", b"REPLACE", &code])?,
+            RdbItem::Library(code) => visit(Step::Library(&code))?,
             RdbItem::Key(key) => {
                 if database.replace(key.database) != Some(key.database) {
-                    output(&[b"SELECT", key.database.to_string().as_bytes()])?;
+                    visit(Step::Select(key.database))?;
                 }
                 ImportError::check_key(&key.name)?;
-                convert_key(file, &key, output)?;
+                convert_key(file, &key, visit)?;
                 keys += 1;
             }
         }
@@ -105,16 +137,13 @@ fn convert(file: &mut RdbFile<impl io::Read>, output: Output<'_>) -> anyhow::Res
 fn convert_key(
     file: &mut RdbFile<impl io::Read>,
     key: &RdbKey,
-    output: Output<'_>,
+    visit: Visitor<'_>,
 ) -> anyhow::Result<()> {
-    let (name, mut writer) = (key.name.as_slice(), PieceWriter::default());
-    let mut write = |command: KeyCommand| output(&command.words(name));
+    let mut writer = PieceWriter::default();
+    let mut write = |command: KeyCommand| visit(Step::Write(key, command));
     file.read_value(key, &mut |piece| {
         writer.add(piece).into_iter().try_for_each(&mut write)
     })?;
     writer.finish().into_iter().try_for_each(write)?;
-    match key.expiry_ms {
-        Some(unix_ms) => output(&[b"PEXPIREAT", name, unix_ms.to_string().as_bytes()]),
-        None => Ok(()),
-    }
+    visit(Step::End(key))
 }
