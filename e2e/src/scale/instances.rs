@@ -296,6 +296,7 @@ impl Instances {
             can_vote: true,
             neighbours: None,
             can_elect: false,
+            level: None,
             quorum: None,
             archive: None,
         })

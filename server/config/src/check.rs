@@ -1,6 +1,5 @@
 //! Checks for contradictory settings.
 
-use crate::config::WINDOW_RECORDS;
 use crate::error::{ConfigError, Origin};
 use crate::{Address, AuthClients, Config};
 use tandem_acl::DEFAULT_USER;
@@ -349,9 +348,6 @@ pub(crate) fn warnings(config: &Config) -> Vec<String> {
              too, it refuses this one until `masterauth` is that password"
                 .to_owned(),
         );
-    }
-    if config.sync_window_size != WINDOW_RECORDS {
-        warnings.push("`sync-window-size` is deprecated; use `sync-window-bytes`".to_owned());
     }
     if !config.replica_read_only {
         warnings.push(

@@ -220,7 +220,7 @@ pub struct Config {
     pub max_rsync_parallel_num: u32,
     /// Largest number of unacknowledged bytes per receiver and database.
     pub sync_window_bytes: u64,
-    /// Deprecated: a number of records; see [`Config::sync_window`].
+    /// Pika's number of records; see [`Config::sync_window`].
     pub sync_window_size: u64,
     /// Difference to another group's clock above which a warning is logged.
     pub max_clock_skew: Duration,

@@ -13,7 +13,6 @@ pub mod config;
 
 mod commands;
 mod consensus;
-mod earlier;
 mod info;
 mod listen;
 mod node;

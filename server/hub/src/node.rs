@@ -62,9 +62,8 @@ pub(crate) struct NodeStatus {
     pub(crate) belongs: bool,
     /// The agreed registry, if it is newer than the caller's.
     pub(crate) newer: Option<Version>,
-    /// Ballot of the version that it has accepted last; `None` from an earlier release.
-    #[serde(default)]
-    pub(crate) accepted: Option<Ballot>,
+    /// Ballot of the version that it has accepted last.
+    pub(crate) accepted: Ballot,
     /// Whether its data is incomplete, so that it cannot relay.
     #[serde(default)]
     pub(crate) is_unfit: bool,
@@ -232,7 +231,7 @@ impl Node {
                 .registry()
                 .is_some_and(|registry| registry.nodes.contains_key(&self.id())),
             newer,
-            accepted: Some(self.accepted()),
+            accepted: self.accepted(),
             is_unfit: self.instance.not_eligible().is_some(),
         }
     }
@@ -277,8 +276,8 @@ impl Node {
                 return false;
             };
             if let Ok(status) = probe {
-                let chosen = status.newer.map(|newer| newer.ballot);
-                accepted.push((status.id, status.accepted.max(chosen).unwrap_or_default()));
+                let chosen = status.newer.map_or_default(|newer| newer.ballot);
+                accepted.push((status.id, status.accepted.max(chosen)));
             }
         }
         self.chosen()
@@ -382,10 +381,7 @@ impl Node {
                 Err(error) => return Err(ChangeError::Write(error)),
             };
             let proposal = Proposal::new(ballot, &known).forced(is_forced);
-            let proposed = consensus::propose(self, proposal, |registry| {
-                registry.restore_removals(&known.registry);
-                change(registry)
-            });
+            let proposed = consensus::propose(self, proposal, &change);
             match proposed.await {
                 Ok((version, outcome)) => {
                     self.learn(&version);

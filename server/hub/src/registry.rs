@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use tandem_config::Secret;
+use tandem_proto::previous::True;
 use tandem_proto::{Address, Refusal, ServerId};
 
 /// Number of replaced masters that are remembered for a member, besides the last one.
@@ -150,9 +151,8 @@ pub struct Registry {
     /// unknown may belong to a member that a rebuilt hub has not been given yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub removed: BTreeSet<ServerId>,
-    /// Whether `leaving` and `removed` are complete. A node of an earlier release drops all three fields.
     #[serde(default)]
-    pub has_removals: bool,
+    pub has_removals: True,
 }
 
 /// Returns the reply for a server id that is not a member.
@@ -411,27 +411,6 @@ mod tests {
         }
         let replaced: Vec<_> = registry.members[&ServerId(1)].replaced().cloned().collect();
         assert_eq!(replaced, [target(2), target(3)]);
-    }
-
-    #[test]
-    fn a_removal_by_an_earlier_release_is_recorded_and_a_forgotten_member_is_not() {
-        let earlier = Registry {
-            members: BTreeMap::from([(ServerId(1), member(1))]),
-            removed: BTreeSet::from([ServerId(2)]),
-            ..Registry::default()
-        };
-        for (has_removals, leaving, removed) in [
-            (false, vec![ServerId(1)], vec![ServerId(2)]),
-            (true, vec![], vec![]),
-        ] {
-            let mut next = Registry {
-                has_removals,
-                ..Registry::default()
-            };
-            next.restore_removals(&earlier);
-            assert_eq!(next.leaving.into_keys().collect::<Vec<_>>(), leaving);
-            assert_eq!(Vec::from_iter(next.removed), removed);
-        }
     }
 
     #[test]

@@ -217,7 +217,7 @@ async fn observe(node: &Node, registry: &Registry, callers: &mut Callers) -> Rou
 
 /// Sends the orders, concurrently to different instances and in sequence to each. Returns each order with its error, if
 /// any.
-pub(crate) async fn send(node: &Node, orders: Vec<Order>) -> Vec<(Order, Option<String>)> {
+async fn send(node: &Node, orders: Vec<Order>) -> Vec<(Order, Option<String>)> {
     let mut queues: BTreeMap<Address, Vec<Order>> = BTreeMap::new();
     for order in orders {
         queues.entry(order.to.clone()).or_default().push(order);

@@ -2,7 +2,6 @@
 //! instances, and records the change. No instance is changed before that; the relay carries the change out, and the
 //! command waits for it.
 
-use crate::earlier;
 use crate::node::{Node, REQUEST_TIMEOUT};
 use crate::registry::{Change, HubNode, Member, Outcome, not_found};
 use crate::relay::plan::is_writer;
@@ -199,15 +198,12 @@ async fn await_master(node: &Node, id: ServerId, target: &Address) -> Outcome {
                 "another command has changed server_id {id} meanwhile; see INFO"
             ))
         })?;
-        if let Ok(found) = status_within(node, member, REQUEST_TIMEOUT).await {
-            let is_mixed = earlier::is_mixed(node);
-            if found.server_id == id && is_writer(&found) {
-                if member.promotes.is_none() || is_mixed || is_late {
-                    return Ok(());
-                }
-            } else if is_mixed {
-                earlier::promote_without_relay(node, registry.clone(), id, found).await;
-            }
+        if let Ok(found) = status_within(node, member, REQUEST_TIMEOUT).await
+            && found.server_id == id
+            && is_writer(&found)
+            && (member.promotes.is_none() || is_late)
+        {
+            return Ok(());
         }
         if is_late {
             return Err(Refusal::err(format!(
@@ -262,7 +258,7 @@ pub(crate) async fn add_node(node: &Node, address: Address) -> Outcome {
     };
     if !latest.registry.nodes.contains_key(&found.id) {
         // A later version from another hub would replace the registry of this one.
-        let mut is_foreign = found.belongs || found.accepted > Some(latest.ballot);
+        let mut is_foreign = found.belongs || found.accepted > latest.ballot;
         if !is_foreign && found.records > 0 {
             let theirs = fetch_status(node, &Member::new(added.server(), None)).await?;
             is_foreign = theirs.cluster_id != node.instance.meta().cluster_id;

@@ -133,7 +133,6 @@ async fn form(node: &Node, seen: &BTreeMap<Address, NodeStatus>) -> bool {
         registry: Registry {
             nodes,
             members: node.config.members.clone(),
-            has_removals: true,
             ..Registry::default()
         },
     };

@@ -23,29 +23,25 @@ pub(crate) fn enter(file: &MetaFile) -> io::Result<()> {
     if !own.is_empty() {
         check_secrets()?;
     }
-    // The identity has the name under its checksum. The file is for earlier releases, which know only that.
+    // Older directories have the name in a file of its own.
     let named = String::from_utf8_lossy(stored.as_deref().unwrap_or_default());
-    let meta = file.load()?;
-    let stored = meta.as_ref().and_then(|it| it.deployment.clone());
+    let Some(mut meta) = file.load()? else {
+        return Ok(());
+    };
+    let stored = meta.deployment.clone();
     let stored = stored.unwrap_or_else(|| named.to_string());
-    if stored == own && named == own {
+    if stored == own {
         return Ok(());
     }
     // A directory of an older release has no name. It may be a copy, but it has to remain in its data set.
     let is_copy = !stored.is_empty() && !own.is_empty();
-    let change = || {
-        if let Some(mut meta) = meta.filter(|_| stored != own) {
-            meta.deployment = Some(own.clone());
-            forget_addresses(&mut meta);
-            if is_copy {
-                tracing::warn!(from = %stored, to = %own, "the data was copied or moved, and becomes a data set of its own");
-                meta.cluster_id = cluster_id_of_copy(&meta.cluster_id, &own);
-            }
-            file.store(&meta)?;
-        }
-        file.replace_other(FILE, own.as_bytes())
-    };
-    match change() {
+    meta.deployment = Some(own.clone());
+    forget_addresses(&mut meta);
+    if is_copy {
+        tracing::warn!(from = %stored, to = %own, "the data was copied or moved, and becomes a data set of its own");
+        meta.cluster_id = cluster_id_of_copy(&meta.cluster_id, &own);
+    }
+    match file.store(&meta) {
         // A full disk must not keep an upgraded instance from serving reads.
         Err(error) if stored.is_empty() && is_out_of_space(&error) => Ok(()),
         changed => changed,

@@ -2,7 +2,7 @@
 //! directory that is replaced atomically.
 
 use crate::clock::StoredClock;
-use crate::earlier::files::one_or_several;
+use crate::earlier::one_or_several;
 use crate::home::Home;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -173,9 +173,9 @@ pub struct Meta {
     /// be far larger than a forgotten line in the configuration allows.
     #[serde(default)]
     pub may_evict: bool,
-    /// Whether no instance of release 0.1.0 is expected in the data set. The files of that release lack it.
+    /// The [level](crate::level) that the data set had last. Releases up to 0.3.0 store none.
     #[serde(default)]
-    pub is_upgraded: bool,
+    pub level: u32,
     /// Outside of shards, stored settings from before this time do not apply. `None` in a file that release 0.2.0 has
     /// written last. That release ignores such settings, so they may have been revoked while it ran.
     #[serde(default)]

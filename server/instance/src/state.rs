@@ -12,6 +12,7 @@ use crate::elections::Elections;
 use crate::freshness::Freshness;
 use crate::identity::{Meta, MetaFile, Peer, StoredRole, Target};
 use crate::import_state::Import;
+use crate::level::{self, Level};
 use crate::log_progress::LogNotifier;
 use crate::neighbours::SharedNeighbours;
 use crate::routing::SharedRouting;
@@ -67,6 +68,7 @@ pub struct Instance {
     pub swapping: Mutex<(), order::Swap>,
     /// Evidence that this instance has not been replaced.
     pub tenure: SharedTenure,
+    pub level: Level,
     /// How current its copy of the writes of other sites is.
     pub freshness: Freshness,
     /// State of the `rw-port`.
@@ -152,6 +154,7 @@ impl Instance {
         let listed = config.sync_voters.clone();
         let instance = Arc::new(Self {
             // Only the operator sets this port.
+            level: Level::default(),
             tenure: SharedTenure::new(config.rw_port.is_some()),
             expects_failover: AtomicBool::new(config.rw_port.is_some()),
             freshness: Freshness::default(),
@@ -478,11 +481,11 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         unfinished_resync: false,
         discards_for: None,
         may_evict: store.selectable().all(|one| one.cells.keys() == 0),
-        is_upgraded: true,
+        level: level::CURRENT,
         settings_begin: Some(0),
         route: None,
         has_promised: false,
-        deployment: None,
+        deployment: tandem_config::deployment::name(),
     }
 }
 

@@ -62,9 +62,10 @@ pub mod run;
 pub mod shards;
 pub mod tenure;
 
-mod earlier;
+mod previous;
 mod rules;
 mod session;
+mod version;
 
 pub use session::{
     backoff, endpoint, handshake, hearing, host, paused, receiver, reservation_table, source,
@@ -72,7 +73,6 @@ pub use session::{
 };
 
 pub use clock::Now;
-pub use earlier::Version;
 pub use message::{Ack, FullMode, Hello, HelloDatabase, Message, Refusal, RefuseCode, Welcome};
 pub use reservations::{DurableFrontier, Frontier, Owner, Reservation, Reservations};
 pub use rules::Rule;
@@ -87,3 +87,4 @@ pub use session::source::SourceSession;
 pub use session::throttle::Throttle;
 pub use session::view::View;
 pub use session::window::Window;
+pub use version::Version;

@@ -27,50 +27,39 @@ pub use hello::{
     FullMode, Hello, HelloDatabase, Lead, Refusal, RefuseCode, Verdict, Welcome, WelcomeDatabase,
 };
 pub use lane::Lane;
-pub use opening::{OPENING_BYTES_MAX, agreed_format};
+pub use opening::OPENING_BYTES_MAX;
 pub use packed::{PackedRecords, RecordsFrame};
 pub use repair::{RangeAnswer, RangeRequest};
 
-use crate::earlier::Version;
 use crate::freshness::Report;
 use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
 use std::collections::BTreeSet;
 use tandem_merge::{Origin, OriginIndex, SparseVector};
+use tandem_proto::status::LevelStatus;
 use tandem_proto::{InstanceId, Secret, StoredDatabase};
 use tandem_store::Lsn;
 
 /// Marks an unsolicited `Pong`, by which a receiver reports that a long frame is still arriving.
 pub const RECEIVING: u64 = 0;
 
-/// Marks a `Pong` of the source that asks the receiver to sync the records before it. Earlier releases ignore it.
+/// Marks a `Pong` of the source that asks the receiver to sync the records before it.
 pub const SYNC_WANTED: u64 = 1;
 
-/// Marks a `Pong` of the receiver that asks for [`Message::Conflicts`]. Earlier releases ignore it.
+/// Marks a `Pong` of the receiver that asks for [`Message::Conflicts`].
 pub const CONFLICTS_WANTED: u64 = 2;
 
-/// Marks a `Pong` of a leader, whose `clock_ms` says why it should be replaced, or is 0 once it has recovered. Earlier
-/// releases ignore it.
+/// Marks a `Pong` of a leader, whose `clock_ms` says why it should be replaced, or is 0 once it has recovered.
 pub const AILING: u64 = 3;
 
-/// Marks a `Pong` of either side, whose `clock_ms` says for how long an instance of release 0.1.0 has to be expected in
-/// the data set. Earlier releases ignore it.
-pub const UPGRADING: u64 = 4;
-
 /// Marks a `Pong` of the receiver that asks for a [`Message::Freshness`]. Its `clock_ms` is the receiver's uptime.
-/// Earlier releases ignore it.
 pub const FRESHNESS_WANTED: u64 = 5;
 
-/// Marks a `Pong` of either side, whose `clock_ms` is its [`Standing`](crate::freshness::Standing). Earlier releases
-/// ignore it.
+/// Marks a `Pong` of either side, whose `clock_ms` is its [`Standing`](crate::freshness::Standing).
 pub const STANDING: u64 = 6;
 
-/// Marks a `Pong` of a replica, whose `clock_ms` says how far it has prepared the merge of one database. Earlier
-/// releases ignore it.
+/// Marks a `Pong` of a replica, whose `clock_ms` says how far it has prepared the merge of one database.
 pub const PREPARING: u64 = 7;
-
-/// The format that this release offers in a greeting. See [`Version`].
-pub const FORMAT: u32 = Version::CURRENT.format();
 
 /// Largest number of databases of a server, including the system database, which has the highest number.
 pub const DATABASES_MAX: usize = tandem_store::SYSTEM.index() + 1;
@@ -109,6 +98,8 @@ pub enum Message<'a> {
     Proved(Option<Proof>),
     /// The password whose hash both sides have proved.
     Password(Secret),
+    /// The sender's data set waits for an upgrade. Release 0.3.0 does not read this.
+    Level(Box<LevelStatus>),
     /// Identity and data of the dialling side.
     Hello(Box<Hello>),
     /// Answer to an accepted hello.
@@ -175,7 +166,7 @@ pub enum Message<'a> {
         /// Time in the `Ping`, or a mark such as [`RECEIVING`].
         asked_ms: u64,
     },
-    /// Asks a receiver that [can resume](crate::Version::RESUMPTION) whether it has begun this full resync on an earlier
+    /// Asks the receiver whether it has begun this full resync on an earlier
     /// connection.
     FullQuery {
         /// Number of the database.
@@ -269,7 +260,7 @@ pub enum Message<'a> {
         /// Content of the message.
         payload: &'a [u8],
     },
-    /// Asks a receiver that [can be audited](Version::AUDITS) to compare some of its data.
+    /// Asks the receiver to compare some of its data.
     AuditQuestion {
         /// Number of the database.
         database: StoredDatabase,

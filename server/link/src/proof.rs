@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! receiver (dials)                          source
-//!   Greeting: format, nonce ──────────────▶
-//!   ◀───────────── Challenge: format, nonce, whether a proof is required
+//!   Greeting: version, nonce ─────────────▶
+//!   ◀───────────── Challenge: version, nonce, whether a proof is required
 //!   ◀═══ TLS begins, if a proof is required ═══▶
 //!   Proofs: two for each of its secrets ──▶ looks for a proof of a secret or hash that it has
 //!   ◀────────── Proved: the source's proof of the same; or Refuse
@@ -16,6 +16,7 @@
 //! Of the password of a user, the source has only the hash. The receiver therefore proves each secret and its hash. A
 //! hash does not let a client in, so the receiver then sends the password, to a source that has proved the hash.
 
+use crate::version::Version;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
@@ -36,7 +37,7 @@ const DOMAIN: &[u8] = b"tandem link\0";
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Greeting {
     /// Latest protocol version that it supports.
-    pub format: u32,
+    pub version: Version,
     /// Its nonce.
     pub nonce: Nonce,
 }
@@ -45,7 +46,7 @@ pub struct Greeting {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Challenge {
     /// Protocol version for this connection.
-    pub format: u32,
+    pub version: Version,
     /// Its nonce.
     pub nonce: Nonce,
     /// Whether the receiver has to prove a secret.
@@ -105,9 +106,9 @@ impl Transcript {
             Hmac::<Sha256>::new_from_slice(secret).expect("HMAC takes keys of any length");
         mac.update(DOMAIN);
         mac.update(&[side as u8, u8::from(challenge.is_required)]);
-        mac.update(&greeting.format.to_le_bytes());
+        mac.update(&greeting.version.0.to_le_bytes());
         mac.update(&greeting.nonce);
-        mac.update(&challenge.format.to_le_bytes());
+        mac.update(&challenge.version.0.to_le_bytes());
         mac.update(&challenge.nonce);
         if let Some(binding) = binding {
             mac.update(binding);
@@ -123,11 +124,11 @@ mod tests {
     fn transcript() -> Transcript {
         Transcript {
             greeting: Greeting {
-                format: 2,
+                version: Version(2),
                 nonce: [1; 32],
             },
             challenge: Challenge {
-                format: 2,
+                version: Version(2),
                 nonce: [2; 32],
                 is_required: true,
             },
@@ -159,8 +160,8 @@ mod tests {
         let others: [fn(&mut Transcript); 7] = [
             |exchange| exchange.greeting.nonce[31] ^= 1,
             |exchange| exchange.challenge.nonce[0] ^= 1,
-            |exchange| exchange.greeting.format = 3,
-            |exchange| exchange.challenge.format = 1,
+            |exchange| exchange.greeting.version = Version(3),
+            |exchange| exchange.challenge.version = Version(1),
             |exchange| exchange.challenge.is_required = false,
             |exchange| exchange.binding = Some([4; 32]),
             |exchange| exchange.binding = None,

@@ -10,21 +10,17 @@ const CURSOR_BITS: u32 = 31;
 pub struct Cursors {
     /// Width of a hash.
     hash_bits: u32,
-    /// Width of the cursors of earlier builds.
-    long_bits: u32,
 }
 
 impl Cursors {
     /// The cursors of `SCAN`.
     pub const KEYS: Self = Self {
         hash_bits: u64::BITS,
-        long_bits: 48,
     };
 
     /// The cursors of `HSCAN`, `SSCAN` and `ZSCAN`.
     pub const ELEMENTS: Self = Self {
         hash_bits: NAME_HASH_BITS,
-        long_bits: NAME_HASH_BITS,
     };
 
     /// Returns the cursor of a hash. Names with the same cursor have to be returned in the same step.
@@ -33,11 +29,8 @@ impl Cursors {
         hash >> (self.hash_bits - CURSOR_BITS)
     }
 
-    /// Returns the hash at which a scan continues. Accepts the longer cursors of earlier builds, so a scan can continue
-    /// across an upgrade.
+    /// Returns the hash at which a scan continues.
     pub fn first_hash(self, cursor: u64) -> u64 {
-        let is_long = cursor >> CURSOR_BITS != 0;
-        let bits = if is_long { self.long_bits } else { CURSOR_BITS };
-        cursor.saturating_mul(1 << (self.hash_bits - bits))
+        cursor.saturating_mul(1 << (self.hash_bits - CURSOR_BITS))
     }
 }

@@ -255,11 +255,6 @@ pub fn has_content(name: &[u8]) -> bool {
         .is_none_or(|(_, part, _)| part == Part::Elements as u8 || part == Part::Members as u8)
 }
 
-/// Whether release 0.1.0 would misread a cell.
-pub fn is_packed(name: &[u8], value: &[u8]) -> bool {
-    owners(name).next().is_some() || matches!(Content::decode(value).form, Form::Saved(_))
-}
-
 /// Moves a cell to the generation of a copy, which concurrent changes to an earlier copy must not reach.
 pub fn renew(name: &mut [u8], value: &mut Vec<u8>, salt: u64) {
     if let Some(owner) = Owner::after(name, ID_BYTES) {

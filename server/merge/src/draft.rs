@@ -61,11 +61,6 @@ pub trait Objects {
     fn may_refer_to(&self, _object: &Object) -> bool {
         false
     }
-
-    /// See [`Draft::packs_json`].
-    fn packs_json(&self) -> bool {
-        true
-    }
 }
 
 impl Objects for BTreeMap<Vec<u8>, Object> {
@@ -169,12 +164,6 @@ impl<'o> Draft<'o> {
     /// Returns the concurrent writes that the record has to expect.
     pub fn concurrency(&self) -> Concurrency {
         self.concurrency
-    }
-
-    /// Whether JSON may be written in the packed form, which release 0.1.0 would misread. A caller asks only when it is
-    /// about to write, because a yes excludes that release from the data set.
-    pub fn packs_json(&self) -> bool {
-        self.objects.packs_json()
     }
 
     /// Returns a separate draft in which these keys are as they are here, for writes that may have to be discarded.

@@ -202,8 +202,6 @@ pub struct EffectWriter {
     bytes: Vec<u8>,
     key_at: (usize, usize),
     count: usize,
-    creates_module_type: bool,
-    writes_json: bool,
 }
 
 impl EffectWriter {
@@ -224,26 +222,12 @@ impl EffectWriter {
         self.count == 0
     }
 
-    /// Whether an effect creates a key whose type [is a module](Kind::is_module) in Redis.
-    #[inline]
-    pub fn creates_module_type(&self) -> bool {
-        self.creates_module_type
-    }
-
-    /// Whether an effect writes a part of a JSON document.
-    #[inline]
-    pub fn writes_json(&self) -> bool {
-        self.writes_json
-    }
-
     /// Discards all effects and keeps the capacity.
     #[inline]
     pub fn clear(&mut self) {
         self.bytes.clear();
         self.key_at = (0, 0);
         self.count = 0;
-        self.creates_module_type = false;
-        self.writes_json = false;
     }
 
     /// Makes room for effects with this size of names and values, so that a large record is not copied while it grows.
@@ -289,8 +273,6 @@ impl EffectWriter {
             Effect::Expire { end, .. } => self.bytes.extend_from_slice(&end.to_le_bytes()),
             Effect::Others { kind, .. } => self.bytes.push(*kind as u8),
             Effect::Put { cell, value, .. } => {
-                self.creates_module_type |= matches!(cell, CellId::Type(kind) if kind.is_module());
-                self.writes_json |= matches!(cell, CellId::Element(Kind::Json, _));
                 cell.encode(&mut self.bytes);
                 put_prefixed(&mut self.bytes, value);
             }

@@ -86,7 +86,7 @@ impl Kind {
         matches!(self, Self::List | Self::Zset | Self::Stream)
     }
 
-    /// Whether it is the type of a module in Redis. Earlier releases cannot decode these.
+    /// Whether it is the type of a module in Redis.
     #[inline]
     pub fn is_module(self) -> bool {
         matches!(self, Self::Json | Self::Bloom)

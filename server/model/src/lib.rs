@@ -61,17 +61,11 @@ pub struct Data {
     pub history: History,
     /// Objects by key.
     pub objects: BTreeMap<Vec<u8>, Object>,
-    /// Whether JSON is written in the form of release 0.1.0, as during an upgrade.
-    pub keeps_earlier_json: bool,
 }
 
 impl Objects for Data {
     fn object(&self, key: &[u8]) -> Option<&Object> {
         self.objects.object(key)
-    }
-
-    fn packs_json(&self) -> bool {
-        !self.keeps_earlier_json
     }
 
     fn is_confirmed(&self, dot: Dot) -> bool {
@@ -376,7 +370,6 @@ impl Site {
         let mut side = Data {
             history: live.clone(),
             objects: self.data.objects.clone(),
-            keeps_earlier_json: self.data.keeps_earlier_json,
         };
         let table = &source.data.history.origins;
         let map = |index: OriginIndex| live.origins.get(&table.origin(index)?);

@@ -14,6 +14,7 @@ pub mod error;
 pub mod glob;
 mod ids;
 pub mod number;
+pub mod previous;
 mod refusal;
 pub mod reply;
 pub mod resp;

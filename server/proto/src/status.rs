@@ -151,6 +151,20 @@ pub struct InstanceStatus {
     /// How current its copy of the other groups' writes is; absent up to 0.2.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sites: Option<Box<sites::SitesStatus>>,
+    /// The level of its data set; absent in release 0.3.0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub level: Option<Box<LevelStatus>>,
+}
+
+/// The records that a data set may write, and what keeps it from the next ones.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LevelStatus {
+    /// The minor version of the oldest release that may have to read them.
+    pub level: u32,
+    /// An instance or a site that runs the previous release, or may return with it; empty if the level has risen.
+    pub awaited: String,
+    /// Milliseconds for which that holds without a further sign.
+    pub remaining_ms: u64,
 }
 
 /// The counts of a journal of conflicts: `total = kept + folded + dropped`.

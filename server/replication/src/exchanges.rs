@@ -1,7 +1,7 @@
 //! Both sides of the exchanges on a link other than records.
 
 pub mod audit;
-mod earlier;
+pub(crate) mod level;
 pub mod overruled;
 pub mod publish;
 pub(crate) mod questions;

@@ -9,10 +9,9 @@
 //! state         what the links share, and the record of each
 //! handshake     authentication, hello and welcome
 //! peers         where the other instances run, and what they say of themselves
-//! exchanges     audits, conflicts, published messages and freshness, beside the records
+//! exchanges     audits, conflicts, published messages, freshness and the level, beside the records
 //! receiver      this instance pulls
 //! repair        damaged ranges
-//! earlier       signs of earlier releases
 //! source        others pull from here
 //! pipe          sessions within other connections
 //! backup        backups, restores and the archive
@@ -31,7 +30,6 @@
 
 pub mod backup;
 pub mod duplication;
-mod earlier;
 pub mod exchanges;
 pub mod handshake;
 pub mod links;

@@ -6,7 +6,6 @@
 
 pub mod apply;
 pub(crate) mod dialer;
-mod earlier;
 pub mod handover;
 pub(crate) mod read_write;
 pub mod receive;

@@ -67,13 +67,11 @@ use crate::cells::Cells;
 use crate::commit_point::CommitPoint;
 use crate::conflicts::ConflictJournal;
 use crate::disk::Disk;
-use crate::earlier::{EarlierReceivers, Packing};
 use crate::error::StoreError;
 use crate::log::LogError;
 use crate::log::{Frame, Log, Position, Tail};
 use crate::logged_merges::LoggedMerges;
 use crate::lsn::{AtomicLsn, Lsn};
-use crate::mark::Mark;
 use crate::numbering::Numberings;
 use crate::place::Place;
 use crate::record_info::RecordInfo;
@@ -146,8 +144,6 @@ pub struct Commit {
     numberings: Arc<Numberings>,
     /// Version of the numberings at which the history was last compared with them.
     numbered_at: u64,
-    pub(crate) earlier_receivers: EarlierReceivers,
-    pub(crate) packing: Packing,
     pub(crate) logged_merges: LoggedMerges,
 }
 
@@ -158,20 +154,6 @@ impl Tail for Commit {
 }
 
 impl Commit {
-    /// Whether a new document or filter is the first of the database. Fails if a receiver could not decode it.
-    #[cold]
-    fn needs_mark(&self) -> Result<bool, StoreError> {
-        let is_first = !Mark::ModuleTypes.is_in(&self.history);
-        if is_first && !self.earlier_receivers.is_empty() {
-            return Err(StoreError::EarlierReceiver);
-        }
-        Ok(is_first)
-    }
-
-    fn packs_json(&self) -> bool {
-        self.packing.begin(&self.history)
-    }
-
     /// Returns the local origin, or `None` if this instance is not a writer.
     pub fn own(&self) -> Option<OriginIndex> {
         self.own

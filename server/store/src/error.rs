@@ -50,12 +50,6 @@ pub enum StoreError {
         /// The limit.
         keys_max: usize,
     },
-    /// A linked receiver could not decode the type of a new key. Nothing was written.
-    #[error(
-        "JSON and Bloom filters cannot be created while a replica or another master runs an earlier release; \
-         upgrade it first"
-    )]
-    EarlierReceiver,
     /// A record must not be applied; the link stops.
     #[error(transparent)]
     Refused(#[from] Refused),

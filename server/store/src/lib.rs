@@ -15,7 +15,7 @@ pub mod database;
 mod direct;
 pub mod disk;
 mod due;
-pub mod earlier;
+mod earlier;
 pub mod error;
 mod flags;
 pub mod hash;

@@ -6,16 +6,15 @@
 //!
 //! ```text
 //!               server id   epoch (bits)                incarnation (bits)
-//! PackedJson    2^32 - 4    0                           0
-//! ModuleTypes   2^32 - 3    0                           0
+//! Level         2^32 - 5    level (64)                  0
 //! Move: Intent  2^32 - 2    !cluster (32), move (32)    1 (32), new shard (32)
 //!       Leave   2^32 - 2    cluster (32), move (32)     masters (32), new shard (32)
 //!       Closed  2^32 - 2    cluster (32), move (32)     0 (32), server id (32)
 //! Swap          2^32 - 1    1 (1), generation (63)      writer (48), number (8), stored number (8)
 //! ```
 //!
-//! `Intent` looks like the `Leave` of another cluster, so a release that does not know it ignores it. A new kind of
-//! mark takes the next lower server id.
+//! `Intent` looks like the `Leave` of another cluster, so a release that does not know it ignores it. Stored logs also have
+//! marks with the ids 2^32 - 3 and 2^32 - 4, which have no meaning. A new kind of mark takes the next lower server id.
 
 #[cfg(test)]
 mod tests;
@@ -24,8 +23,7 @@ use std::num::NonZeroU32;
 use tandem_merge::{Dot, History, Origin, OriginIndex, RecordHeader, Stamp};
 use tandem_proto::{Epoch, ServerId, ShardId};
 
-const PACKED_JSON_SERVER_ID: ServerId = ServerId(u32::MAX - 3);
-const MODULE_TYPES_SERVER_ID: ServerId = ServerId(u32::MAX - 2);
+const LEVEL_SERVER_ID: ServerId = ServerId(u32::MAX - 4);
 const MOVE_SERVER_ID: ServerId = ServerId(u32::MAX - 1);
 const GENERATION_MAX: u64 = (1 << 63) - 1;
 
@@ -39,10 +37,8 @@ const FIRST_SWAP: Origin = Origin {
 /// A fact that a record adds to the history of its database. Writing it again has no effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mark {
-    /// The database has held a JSON document or a Bloom filter.
-    ModuleTypes,
-    /// The database may have held JSON in the packed form.
-    PackedJson,
+    /// Later records may need a release of this level.
+    Level(u32),
     /// The old shard has taken a step in giving the partition away.
     Move(MoveMark),
     /// `SWAPDB` has given a database a number.
@@ -105,14 +101,9 @@ impl Mark {
     /// Returns the origin that a record closes in order to carry this mark.
     pub(crate) const fn encode(self) -> Origin {
         match self {
-            Self::ModuleTypes => Origin {
-                server_id: MODULE_TYPES_SERVER_ID,
-                epoch: Epoch::NONE,
-                incarnation: 0,
-            },
-            Self::PackedJson => Origin {
-                server_id: PACKED_JSON_SERVER_ID,
-                epoch: Epoch::NONE,
+            Self::Level(level) => Origin {
+                server_id: LEVEL_SERVER_ID,
+                epoch: Epoch(level as u64),
                 incarnation: 0,
             },
             Self::Move(mark) => mark.encode(),

@@ -3,7 +3,6 @@
 use crate::conflicts::ConflictJournal;
 use crate::database::{Database, OpenReport, Options, Receipt, is_blank};
 use crate::disk::{Disk, Space};
-use crate::earlier::{EarlierReceiver, EarlierReceivers, Packing};
 use crate::error::StoreError;
 use crate::listener::Listener;
 use crate::mark::Mark;
@@ -47,8 +46,6 @@ pub struct Store {
     /// Whether the databases have a commit point. Changes under `opening`.
     tracks_commits: AtomicBool,
     numberings: Arc<Numberings>,
-    earlier_receivers: EarlierReceivers,
-    packing: Packing,
 }
 
 impl std::fmt::Debug for Store {
@@ -86,8 +83,6 @@ impl Store {
             observer: OnceLock::new(),
             tracks_commits: AtomicBool::new(false),
             numberings: Arc::default(),
-            earlier_receivers: EarlierReceivers::default(),
-            packing: Packing::default(),
         };
         for number in StoredDatabase::all(count).chain([SYSTEM]) {
             let directory = store.directory(number);
@@ -130,30 +125,7 @@ impl Store {
             self.options.clone(),
         )?;
         database.join(&self.numberings);
-        database.commit().earlier_receivers = self.earlier_receivers.clone();
-        database.commit().packing = self.packing.clone();
         Ok((database, report))
-    }
-
-    /// Returns the decision whether JSON is packed.
-    pub fn packing(&self) -> &Packing {
-        &self.packing
-    }
-
-    /// Whether any data or log that was read so far may contain packed JSON.
-    pub fn has_packed_json(&self) -> bool {
-        for database in self.opened().take_while(|_| !self.packing.has_begun()) {
-            self.packing.learn(&database.commit().history);
-        }
-        self.packing.has_begun()
-    }
-
-    /// Keeps documents and filters from being created while the token lives. Returns `None` if there have been any.
-    pub fn admit_earlier_receiver(&self) -> Option<EarlierReceiver> {
-        // The token comes first, so that a concurrent write either sees it or is seen here.
-        let token = self.earlier_receivers.add();
-        let mut databases = self.opened();
-        (!databases.any(|it| Mark::ModuleTypes.is_in(&it.commit().history))).then_some(token)
     }
 
     /// Returns the numbers under which clients select the databases. All other methods take stored numbers, except

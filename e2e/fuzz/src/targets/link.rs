@@ -4,8 +4,8 @@
 
 use crate::keyspace::{Keyspace, encoded};
 use tandem_link::message::{
-    CALL_BYTES_MAX, Call, FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, PackedRecords, Verdict,
-    WelcomeDatabase, check_frame, frame_length, put_frame,
+    CALL_BYTES_MAX, Call, FRAME_BYTES_MAX, FRAME_HEAD, PackedRecords, Verdict, WelcomeDatabase,
+    check_frame, frame_length, put_frame,
 };
 use tandem_link::neighbours::{Card, Neighbour, Neighbours, Search};
 use tandem_link::proof::{Challenge, Greeting};
@@ -151,7 +151,7 @@ fn handshake() -> [Message<'static>; 5] {
     };
     [
         Message::Challenge(Challenge {
-            format: FORMAT,
+            version: Version::CURRENT,
             nonce: [3; 32],
             is_required: true,
         }),

@@ -1,7 +1,7 @@
-//! No name that a release has offered may disappear, and no reply may change its shape. New names need no change here.
+//! No name that the manual offers disappears unnoticed, and no reply changes its shape. New names need no change here.
 //!
-//! Each file in `interfaces` has the names that a release added, one on a line. Most are found by asking the program.
-//! Those that only show in a cluster are read from the checkout in which the test runs.
+//! `names.txt` has one on each line. Most are found by asking the program. Those that only show in a cluster are read
+//! from the checkout in which the test runs.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -19,9 +19,9 @@ use tandem_proto::Value as Reply;
 
 use crate::stage::{TIMEOUT, streams_from_primary};
 
-const INTERFACES: &str = concat!(
+const NAMES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
-    "/../e2e/tests/stories/releases/interfaces"
+    "/../e2e/tests/stories/releases/names.txt"
 );
 
 // The program does not list the following names, so each of them is tried.
@@ -39,7 +39,8 @@ const HUB_KEYS: [(&str, &str); 8] = [
     ("max-log-file-size", "0"),
     ("pika-servers", ""),
 ];
-const DEPRECATED_KEYS: [(&str, &str); 1] = [("sync-window-size", "9000")];
+/// Keys that `CONFIG GET` shows only if they are set.
+const HIDDEN_KEYS: [(&str, &str); 1] = [("sync-window-size", "9000")];
 
 /// Commands whose replies have several parts, in an order that gives each something to show. Client libraries parse
 /// many of them strictly, so even a new field is a change.
@@ -179,8 +180,8 @@ fn shapes(at: Instance, names: &mut Names) -> Result<()> {
 fn server(names: &mut Names) -> Result<()> {
     let monitors = [ports::free()?, ports::free()?];
     let [first, second] = monitors.map(|port| port.to_string());
-    let primary = Server::start(&[&DEPRECATED_KEYS[..], &[("metrics-port", &first)]].concat())?;
-    names.add("key", DEPRECATED_KEYS.map(|(key, _)| key));
+    let primary = Server::start(&[&HIDDEN_KEYS[..], &[("metrics-port", &first)]].concat())?;
+    names.add("key", HIDDEN_KEYS.map(|(key, _)| key));
     let (at, address) = (primary.instance(), format!("127.0.0.1 {}", primary.port()));
     at.ask::<()>(&["SET", "key", "value"])?;
     shapes(at, names)?;
@@ -324,22 +325,10 @@ fn offered() -> Result<BTreeSet<String>> {
 }
 
 fn recorded() -> Result<BTreeSet<String>> {
-    let mut names = BTreeSet::new();
-    for file in fs::read_dir(INTERFACES)? {
-        names.extend(fs::read_to_string(file?.path())?.lines().map(str::to_owned));
-    }
-    Ok(names)
-}
-
-/// Writes the names that no earlier release had. They include those of `unreleased.txt`.
-fn record(version: &str, offered: &BTreeSet<String>) -> Result<()> {
-    let file = |version: &str| format!("{INTERFACES}/{version}.txt");
-    for replaced in ["unreleased", version] {
-        fs::write(file(replaced), "")?;
-    }
-    let earlier = recorded()?;
-    let lines = offered.difference(&earlier).flat_map(|name| [name, "\n"]);
-    Ok(fs::write(file(version), lines.collect::<String>())?)
+    Ok(fs::read_to_string(NAMES)?
+        .lines()
+        .map(str::to_owned)
+        .collect())
 }
 
 #[test]
@@ -349,10 +338,11 @@ fn every_recorded_name_is_still_offered() -> Result<()> {
     let removed: Vec<_> = recorded.difference(&offered).collect();
     ensure!(
         removed.is_empty(),
-        "these names or shapes are gone; keep a name as a deprecated alias: {removed:#?}"
+        "these names or shapes are gone; if users gain by that, remove them from names.txt, and give the step in the changelog: {removed:#?}"
     );
-    if let Ok(version) = std::env::var("TANDEM_RECORD_INTERFACE") {
-        return record(&version, &offered);
+    if std::env::var_os("TANDEM_RECORD_INTERFACE").is_some() {
+        let lines = offered.iter().flat_map(|name| [name, "\n"]);
+        fs::write(NAMES, lines.collect::<String>())?;
     }
     ensure!(!recorded.is_empty(), "no interface is recorded");
     Ok(())

@@ -50,7 +50,7 @@ impl Target<'_> {
         }
     }
 
-    fn write_packed(self, value: &Packed, draft: &Draft<'_>, changes: &mut Changes) -> Result {
+    fn write(self, value: &Packed, draft: &Draft<'_>, changes: &mut Changes) -> Result {
         let mut content = Content {
             place: self.place,
             form: Form::Plain,
@@ -73,17 +73,6 @@ impl Target<'_> {
         }
         changes.push(self.name, Change::Put(content.encode()))
     }
-
-    fn write_earlier(
-        self,
-        value: &Packed,
-        stored: Option<&Elements<'_>>,
-        changes: &mut Changes,
-    ) -> Result {
-        let json = value.to_text();
-        earlier::check_size(&json)?;
-        earlier::write(changes, stored, self.name, self.place, &json)
-    }
 }
 
 fn is_container(value: &Packed) -> bool {
@@ -105,25 +94,15 @@ fn digest(value: &Packed, seed: u64) -> u64 {
 /// Returns the changes that make a value the whole document.
 pub(super) fn whole(value: &Packed, draft: &Draft<'_>, key: &[u8]) -> Result<Changes> {
     let mut changes = Changes::replacing();
-    let target = Target::root(draft.kind(key).is_none());
-    if is_container(value) && !draft.packs_json() {
-        target.write_earlier(value, None, &mut changes)?;
-    } else {
-        target.write_packed(value, draft, &mut changes)?;
-    }
+    Target::root(draft.kind(key).is_none()).write(value, draft, &mut changes)?;
     Ok(changes)
 }
 
 /// Makes a value the whole document. One that is too large fills the draft until its record is refused.
 pub(crate) fn restore(value: &Packed, key: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) {
     let mut changes = Changes::oversized();
-    if is_container(value) && !draft.packs_json() {
-        earlier::write(&mut changes, None, ROOT.to_vec(), 0, &value.to_text()).ok();
-    } else {
-        Target::root(draft.kind(key).is_none())
-            .write_packed(value, draft, &mut changes)
-            .ok();
-    }
+    let target = Target::root(draft.kind(key).is_none());
+    target.write(value, draft, &mut changes).ok();
     changes.apply(key, draft, env);
 }
 
@@ -163,7 +142,7 @@ impl<'d, 'o> Edit<'d, 'o> {
         Ok(self.changes)
     }
 
-    /// Writes the cells of release 0.1.0 around a change again, as that release expects.
+    /// Writes the unpacked containers around a change again, so that a concurrent removal leaves no child without them.
     fn keep(&mut self, container: &Node<'_>) -> Result {
         for node in container.outwards().filter(|node| is_earlier(node)) {
             let name = node.cell_name();
@@ -221,10 +200,7 @@ impl<'d, 'o> Edit<'d, 'o> {
         }
         self.keep(parent)?;
         self.empty_cell(parent, &target.name)?;
-        if is_container(value) && is_earlier(parent) && !self.draft.packs_json() {
-            return target.write_earlier(value, Some(&self.document.cells), &mut self.changes);
-        }
-        target.write_packed(value, self.draft, &mut self.changes)
+        target.write(value, self.draft, &mut self.changes)
     }
 
     pub(super) fn replace(&mut self, node: &Node<'_>, value: &Packed) -> Result {

@@ -2,6 +2,7 @@
 
 use crate::modules::{JSON_COMMANDS, call, commands_for_follower, draw};
 use crate::site::Site;
+use crate::unpacked_json;
 use crate::world::{World, shown};
 use tandem_execute::visits_much_json;
 use tandem_merge::{Concurrency, Kind};
@@ -183,13 +184,11 @@ fn a_document_of_the_earlier_release_opens_and_can_be_edited() {
 }
 
 #[test]
-fn the_earlier_form_is_written_while_that_release_is_linked() {
+fn the_tests_store_the_cells_that_the_earlier_release_did() {
     let mut site = Site::new();
-    site.packs_json = false;
-    run(&mut site, r#"JSON.SET k $ {"b":[1,{"c":"x"}],"a":2}"#);
-    run(&mut site, "JSON.SET k $.d null");
-    let mut expected = EARLIER_CELLS.map(|cell| cell.map(unhex)).to_vec();
-    expected.retain(|[_, value]| value != b"\0true");
+    let document = serde_json::json!({"b": [1, {"c": "x"}]});
+    site.with_draft(|draft, _| unpacked_json::store(draft, &document));
+    let expected = [0, 3, 5, 6, 7, 9].map(|at| EARLIER_CELLS[at].map(unhex));
     assert_eq!(cells(&site), expected);
 }
 
@@ -209,18 +208,19 @@ fn packed_runs_behave_like_single_cells_and_reach_a_follower() {
     ];
     let numbers = joined(600, |at| at.to_string());
     let members = joined(200, |at| format!(r#""m{at}":"{at:090}""#));
-    let save = format!(
-        r#"JSON.SET k $ {{"a":[{numbers}],"b":{{{members}}},"c":{}}}"#,
+    let text = format!(
+        r#"{{"a":[{numbers}],"b":{{{members}}},"c":{}}}"#,
         records(40)
     );
+    let document: serde_json::Value = text.parse().expect("JSON");
+    let save = format!("JSON.SET k $ {document}");
     for seed in 0..tandem_support::tier::seeds(10) {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut packed = Site::new();
         run(&mut packed, &save);
         let mut follower = packed.clone();
         let mut earlier = Site::new();
-        earlier.packs_json = false;
-        run(&mut earlier, &save);
+        earlier.with_draft(|draft, _| unpacked_json::store(draft, &document));
         for step in 0..60 {
             let line = draw(if step < 50 { EDITS } else { JSON_COMMANDS }, &mut random);
             let before = packed.clone();

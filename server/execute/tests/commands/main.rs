@@ -13,4 +13,5 @@ mod json_storage;
 mod modules;
 mod replies;
 mod site;
+mod unpacked_json;
 mod world;

@@ -24,8 +24,6 @@ pub(crate) struct Site {
     pub(crate) wall_ms: u64,
     pub(crate) protocol: Protocol,
     pub(crate) concurrency: Concurrency,
-    /// False while an instance of release 0.1.0 is linked.
-    pub(crate) packs_json: bool,
     /// State of the random numbers.
     pub(crate) seed: u64,
     /// How many commands took the hot path.
@@ -37,10 +35,6 @@ pub(crate) struct Site {
 impl Objects for Site {
     fn object(&self, key: &[u8]) -> Option<&Object> {
         self.table.get(key)
-    }
-
-    fn packs_json(&self) -> bool {
-        self.packs_json
     }
 }
 
@@ -62,7 +56,6 @@ impl Site {
             wall_ms: WALL_MS,
             protocol: Protocol::Resp2,
             concurrency: Concurrency::Excluded,
-            packs_json: true,
             seed: 0x9E37_79B9_7F4A_7C15,
             fast_count: 0,
             effects: Vec::new(),

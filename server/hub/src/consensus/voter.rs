@@ -109,12 +109,13 @@ impl Voter {
     }
 
     /// Records a chosen version, unless a later one is known.
-    pub(super) fn learn(&mut self, mut version: Version) {
-        match &self.chosen {
-            Some(known) if known.ballot >= version.ballot => return,
-            Some(known) => version.registry.restore_removals(&known.registry),
-            None => {}
+    pub(super) fn learn(&mut self, version: Version) {
+        if self
+            .chosen
+            .as_ref()
+            .is_none_or(|known| known.ballot < version.ballot)
+        {
+            self.chosen = Some(version);
         }
-        self.chosen = Some(version);
     }
 }

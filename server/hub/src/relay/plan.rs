@@ -14,7 +14,6 @@
 mod masters;
 mod round;
 
-pub(crate) use masters::promote;
 pub(crate) use round::is_writer;
 pub use round::{Command, Order, Round};
 

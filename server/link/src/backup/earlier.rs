@@ -1,19 +1,8 @@
-//! Keeps release 0.1.0 from restoring packed JSON, which it would misread.
+//! A frame in stored backups, with which releases 0.2.0 and 0.3.0 kept 0.1.0 from restoring packed JSON.
 
 use crate::message::Message;
 
-/// Appends the frame that makes a restore of release 0.1.0 fail before any data appears.
-///
-/// Its type is one that the backup tool of that release can decode, so the tool still takes backups.
-pub(super) fn put_barrier(out: &mut Vec<u8>) {
-    let reason = REASON.to_owned();
-    Message::Bye { reason }.encode(out);
-}
-
-/// Whether a message is the frame of [`put_barrier`], which this release skips.
+/// Whether a message is that frame, which a restore skips.
 pub(super) fn is_barrier(message: &Message<'_>) -> bool {
-    matches!(message, Message::Bye { reason } if reason == REASON)
+    matches!(message, Message::Bye { reason } if reason == "packed JSON")
 }
-
-/// Backups contain this text, so it can never change.
-const REASON: &str = "packed JSON";

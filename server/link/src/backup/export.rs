@@ -2,7 +2,6 @@
 //! restore into any database does not renumber the others.
 
 use super::digest::Mark;
-use super::earlier::put_barrier;
 use super::error::BackupError;
 use super::frames::as_backed_up;
 use crate::message::{FullMode, Message, RecordsFrame};
@@ -13,7 +12,7 @@ use tandem_merge::RecordHeader;
 use tandem_merge::effect::has_copies;
 use tandem_store::database::Sending;
 use tandem_store::log::{Class, LogReader};
-use tandem_store::mark::{self, forget_swaps};
+use tandem_store::mark::forget_swaps;
 use tandem_store::resync::Source;
 use tandem_store::{Database, Lsn};
 
@@ -84,9 +83,6 @@ impl Export {
             drop(commit);
             sizes.encode_chunk(database, chunk, &packed, out);
             return Ok(());
-        }
-        if mark::Mark::PackedJson.is_in(&commit.history) {
-            put_barrier(out);
         }
         Message::FullEnd {
             database,

@@ -3,7 +3,6 @@
 //! A record is chosen if its time is before that moment and everything that its writer had observed is chosen (rule
 //! 4). So the result is a state that an instance could have had, whatever the clocks and the order of arrival were.
 
-use super::earlier::put_barrier;
 use super::error::BackupError;
 use super::frames::{Frames, Logged, archived_as, for_each_record};
 use crate::message::{FullMode, Message, PackedRecords, RecordsFrame};
@@ -17,7 +16,6 @@ use tandem_merge::{
     Admission, Context, History, Origin, RecordHeader, Refused, SparseVector, Stamp, VersionVector,
 };
 use tandem_store::Lsn;
-use tandem_store::mark::Mark;
 use tandem_store::resync::Chunk;
 
 /// The history of one database during a restore, without its data.
@@ -115,9 +113,6 @@ impl Replay {
         let database = archived_as(database);
         let (mut out, mut records) = (Vec::new(), records.into_iter().peekable());
         announce_origins(database, &self.history.origins, &mut announced, &mut out);
-        if records.peek().is_some() && Mark::PackedJson.is_in(&self.history) {
-            put_barrier(&mut out);
-        }
         while records.peek().is_some() {
             let mut frame = RecordsFrame::begin(&mut out, database);
             while frame.bytes(&out) < BatchSizes::default().bytes

@@ -41,6 +41,7 @@ pub fn admit(mut message: Message<'_>, number: StoredDatabase) -> Option<Message
         | Message::Proofs(_)
         | Message::Proved(_)
         | Message::Password(_)
+        | Message::Level(_)
         | Message::Refuse(_)
         | Message::Reservations { .. }
         | Message::Chain(_)

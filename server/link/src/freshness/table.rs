@@ -44,7 +44,7 @@ impl Table {
     }
 
     /// Notes that writes may have been sent to any group until now, by an instance that does not report.
-    pub fn note_unreported(&mut self, now: Now) {
+    fn note_unreported(&mut self, now: Now) {
         self.sent.to_any_ms = self.sent.to_any_ms.max(now.wall_ms);
     }
 

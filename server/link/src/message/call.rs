@@ -1,5 +1,5 @@
 //! The frame of a call and of its reply. Calls have connections of their own, on which the first takes the place of a
-//! hello. Earlier releases close such a connection.
+//! hello.
 
 use serde::{Deserialize, Serialize};
 use tandem_proto::InstanceId;
@@ -12,7 +12,7 @@ use crate::neighbours::Card;
 /// Largest frame of a call or a reply, in bytes.
 pub const CALL_BYTES_MAX: usize = 1 << 20;
 
-/// The body of a call that asks for the status. It names no instance, so earlier releases take it for no request.
+/// The body of a call that asks for the status.
 const STATUS: &str = "status";
 
 /// A call or its reply, as JSON.

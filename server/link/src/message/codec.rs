@@ -10,8 +10,10 @@ use super::{Ack, IDS_MAX, InstanceIds, Message, MessageError, Rows};
 use crate::freshness::Report;
 use crate::proof::{Challenge, PROOFS_MAX, Proof};
 use crate::reservations::{Frontier, Reservations};
+use crate::version::Version;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, SparseVector};
+use tandem_proto::status::LevelStatus;
 use tandem_proto::{Secret, StoredDatabase};
 use tandem_store::Lsn;
 
@@ -52,6 +54,7 @@ pub(super) mod kind {
     pub(in crate::message) const FRESHNESS: u8 = 33;
     pub(in crate::message) const CHAIN: u8 = 34;
     pub(in crate::message) const PASSWORD: u8 = 35;
+    pub(in crate::message) const LEVEL: u8 = 36;
     pub(in crate::message) const RANGE_REQUEST: u8 = 40;
     pub(in crate::message) const RANGE_ANSWER: u8 = 41;
     pub(in crate::message) const CALL: u8 = 42;
@@ -117,10 +120,8 @@ impl Message<'_> {
                 put_varint(out, *clock_ms);
                 all.encode(out);
             }
-            Self::Ping { clock_ms } => {
-                out.push(kind::PING);
-                put_varint(out, *clock_ms);
-            }
+            Self::Ping { clock_ms } => put_varint(tagged(out, kind::PING), *clock_ms),
+            Self::Level(status) => put_level(status, tagged(out, kind::LEVEL)),
             Self::Pong { clock_ms, asked_ms } => {
                 out.push(kind::PONG);
                 put_varint(out, *clock_ms);
@@ -161,7 +162,7 @@ impl Message<'_> {
         match self {
             Self::Challenge(challenge) => {
                 out.push(kind::CHALLENGE);
-                put_varint(out, u64::from(challenge.format));
+                put_varint(out, u64::from(challenge.version.0));
                 out.extend_from_slice(&challenge.nonce);
                 out.push(u8::from(challenge.is_required));
             }
@@ -348,6 +349,7 @@ impl Message<'_> {
                 asked_ms: r.varint("asked clock")?,
             },
             kind::CHAIN => Message::Chain(take_ids(r)?),
+            kind::LEVEL => Message::Level(Box::new(take_level(r)?)),
             kind::BYE => Message::Bye {
                 reason: take_reason(r)?,
             },
@@ -489,9 +491,23 @@ fn put_proofs(proofs: &[Proof], out: &mut Vec<u8>) {
     }
 }
 
+fn put_level(status: &LevelStatus, out: &mut Vec<u8>) {
+    put_varint(out, u64::from(status.level));
+    put_varint(out, status.remaining_ms);
+    put_prefixed(out, status.awaited.as_bytes());
+}
+
+fn take_level(r: &mut Reader<'_>) -> Result<LevelStatus, DecodeError> {
+    Ok(LevelStatus {
+        level: r.varint32("level")?,
+        remaining_ms: r.varint("remaining time")?,
+        awaited: take_reason(r)?,
+    })
+}
+
 fn take_challenge(r: &mut Reader<'_>) -> Result<Challenge, DecodeError> {
     Ok(Challenge {
-        format: r.varint32("format")?,
+        version: Version(r.varint32("version")?),
         nonce: take_fixed(r, "nonce")?,
         is_required: r.byte("proof required")? != 0,
     })

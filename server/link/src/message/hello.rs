@@ -1,6 +1,6 @@
 //! Hello, welcome and refusal.
 
-use crate::earlier::Version;
+use crate::version::Version;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
@@ -235,14 +235,14 @@ pub struct Welcome {
     pub port: u16,
     /// Answers for each database.
     pub databases: Vec<WelcomeDatabase>,
-    /// Role of the source. [`Lead::Unknown`] is not encoded, so that earlier releases can read the message.
+    /// Role of the source.
     pub lead: Lead,
 }
 
 impl Welcome {
-    /// Whether the source may be the primary of its group. Links before quorum mode do not tell.
-    pub fn may_be_primary(&self, version: Version) -> bool {
-        version < Version::QUORUM || matches!(self.lead, Lead::Async { .. } | Lead::Quorum(_))
+    /// Whether the source may be the primary of its group.
+    pub fn may_be_primary(&self) -> bool {
+        matches!(self.lead, Lead::Async { .. } | Lead::Quorum(_))
     }
 }
 

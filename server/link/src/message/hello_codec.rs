@@ -5,14 +5,14 @@ use super::hello::{
 };
 use super::text::{take_host, take_id, take_reason};
 use super::{DATABASES_MAX, MessageError};
-use crate::earlier::Version;
+use crate::version::Version;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
 use tandem_proto::{Epoch, ServerId, StoredDatabase};
 
-// The flags of a hello. The other five bits belong to its version.
+// The flags of a hello. Release 0.3.0 sets the other five bits, which have no meaning.
 const BY_HAND: u8 = 1;
 const MERGES_LOST_PLACE: u8 = 1 << 1;
 const COMPARES: u8 = 1 << 5;
@@ -49,7 +49,7 @@ pub(super) fn take_mode(r: &mut Reader<'_>) -> Result<FullMode, DecodeError> {
 }
 
 fn flags_of(hello: &Hello) -> u8 {
-    let mut flags = hello.version.flags();
+    let mut flags = 0;
     if hello.by_hand {
         flags |= BY_HAND;
     }
@@ -63,7 +63,7 @@ fn flags_of(hello: &Hello) -> u8 {
 }
 
 pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
-    put_varint(out, u64::from(hello.version.format()));
+    put_varint(out, u64::from(hello.version.0));
     out.push(match hello.kind {
         LinkKind::Replica => 1,
         LinkKind::Peer => 2,
@@ -94,7 +94,7 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
 }
 
 pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
-    let format = r.varint32("format")?;
+    let version = Version(r.varint32("version")?);
     let kind = match r.byte("link kind")? {
         1 => LinkKind::Replica,
         2 => LinkKind::Peer,
@@ -113,7 +113,6 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
     };
     let epoch = Epoch(r.varint("epoch")?);
     let flags = r.byte("flags")?;
-    let version = Version::decode(format, flags);
     let host = take_host(r)?;
     let port = take_port(r)?;
     r.prefixed("nonce")?;

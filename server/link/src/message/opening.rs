@@ -1,11 +1,12 @@
 //! The first frame of the dialling side, which is all that a source reads before authentication.
 //!
-//! Every release reads its format, so two that cannot be linked can say so. It has the layout of a hello.
+//! Every release reads its version, so two that cannot be linked can say so. It has the layout of a hello.
 
+use super::MessageError;
 use super::codec::kind;
 use super::frame::{close_frame, open_frame};
-use super::{FORMAT, MessageError};
 use crate::proof::Greeting;
+use crate::version::Version;
 use tandem_merge::Origin;
 use tandem_merge::codec::{Reader, put_prefixed, put_varint};
 
@@ -17,7 +18,7 @@ impl Greeting {
     pub fn encode(&self, out: &mut Vec<u8>) {
         let at = open_frame(out);
         out.push(kind::HELLO);
-        put_varint(out, u64::from(self.format));
+        put_varint(out, u64::from(self.version.0));
         // Kind, cluster id, its flag, server id, instance id, run.
         out.extend_from_slice(&[1, 0, 0, 0, 0]);
         out.extend_from_slice(&[0; 8]);
@@ -36,7 +37,7 @@ impl Greeting {
         if which != kind::HELLO {
             return Err(MessageError::Type(which));
         }
-        let format = r.varint32("format")?;
+        let version = Version(r.varint32("version")?);
         r.byte("link kind")?;
         r.prefixed("cluster id")?;
         r.byte("cluster agreed")?;
@@ -50,15 +51,10 @@ impl Greeting {
         r.byte("by hand")?;
         r.prefixed("host")?;
         r.varint("port")?;
-        // The first format has no nonce, and is refused.
+        // The first version has no nonce, and is refused.
         let nonce = r.prefixed("nonce")?.try_into().unwrap_or_default();
-        Ok(Self { format, nonce })
+        Ok(Self { version, nonce })
     }
-}
-
-/// Returns the latest format that both sides support.
-pub fn agreed_format(theirs: u32) -> u32 {
-    theirs.min(FORMAT)
 }
 
 #[cfg(test)]
@@ -67,7 +63,7 @@ mod tests {
     use super::*;
 
     const GREETING: Greeting = Greeting {
-        format: 3,
+        version: Version(3),
         nonce: [7; 32],
     };
 

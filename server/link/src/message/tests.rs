@@ -1,5 +1,6 @@
 use super::*;
 use crate::reservations::{Owner, Start};
+use crate::version::Version;
 use tandem_merge::VersionVector;
 use tandem_proto::status::LinkKind;
 use tandem_proto::{Epoch, ServerId};
@@ -152,13 +153,18 @@ fn others() -> Vec<Message<'static>> {
     let rows: Rows = vec![(OriginIndex(0), 5), (OriginIndex(300), u64::MAX)];
     vec![
         Message::Challenge(Challenge {
-            format: 2,
+            version: Version::CURRENT,
             nonce: [3; 32],
             is_required: true,
         }),
         Message::Proofs(vec![[4; 32], [5; 32]]),
         Message::Proved(Some([6; 32])),
         Message::Proved(None),
+        Message::Level(Box::new(LevelStatus {
+            level: 3,
+            awaited: "member 2".into(),
+            remaining_ms: 900,
+        })),
         Message::Hello(Box::new(hello())),
         Message::Welcome(Box::new(welcome())),
         Message::Refuse(Refusal::new(RefuseCode::Auth, "no")),
@@ -404,36 +410,8 @@ fn announced(hello: Hello) -> (u8, u8, Version) {
 }
 
 #[test]
-fn versions_ascend_and_keep_the_bytes_that_releases_read() {
-    let versions = [
-        (2, 0b0000_0000, Version::PROOFS),
-        (2, 0b0000_0100, Version::QUORUM),
-        (2, 0b0000_1100, Version::SWAPS),
-        (2, 0b0001_1100, Version::MODULE_TYPES),
-        (2, 0b0101_1100, Version::RESUMPTION),
-        (2, 0b1101_1100, Version::AUDITS),
-        (3, 0b1101_1100, Version::PACKED_JSON),
-        (4, 0b1101_1100, Version::MERGE_STEPS),
-        (5, 0b1101_1100, Version::ENCRYPTION),
-    ];
-    assert!(versions.is_sorted_by(|one, next| one.2 < next.2));
-    for (format, flags, version) in versions {
-        let plain = Hello {
-            version,
-            by_hand: false,
-            merges_lost_place: false,
-            compares: false,
-            ..hello()
-        };
-        assert_eq!(announced(plain), (format, flags, version));
-    }
-    assert_eq!(announced(hello()), (5, u8::MAX, Version::CURRENT));
-}
-
-#[test]
-fn a_later_release_is_brought_down_to_the_current_version() {
-    let format = agreed_format(FORMAT + 1);
-    assert_eq!(Version::latest_in(format), Version::CURRENT);
+fn a_hello_has_its_version_and_flags_where_the_previous_release_reads_them() {
+    assert_eq!(announced(hello()), (5, 0b0010_0011, Version::CURRENT));
 }
 
 #[test]

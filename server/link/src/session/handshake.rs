@@ -10,7 +10,7 @@ pub use crate::message::Verdict;
 pub use databases::{Held, judge, shorten};
 pub use overlap::Overlap;
 
-use crate::message::{FORMAT, Hello, Refusal, RefuseCode, Welcome};
+use crate::message::{Hello, Refusal, RefuseCode, Welcome};
 use tandem_proto::status::LinkKind;
 use tandem_proto::{Epoch, InstanceId, ServerId};
 
@@ -51,13 +51,7 @@ pub struct Decision {
 
 /// Decides about a hello. Its sender has already proved a secret if one is required.
 pub fn decide(hello: &Hello, local: &Local<'_>) -> Result<Decision, Refusal> {
-    if !hello.version.is_supported() {
-        let text = format!(
-            "link protocol {} is not supported, {FORMAT} is; releases may differ by at most one",
-            hello.version.format()
-        );
-        return Err(Refusal::new(RefuseCode::Format, text));
-    }
+    hello.version.check()?;
     if hello.instance_id == *local.instance_id {
         let text = "The master ip:port and the slave ip:port are the same";
         return Err(Refusal::new(RefuseCode::Same, text));

@@ -10,7 +10,6 @@ use tandem_merge::Dot;
 use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::resync::Preparation;
 
-use crate::earlier::Version;
 use crate::message::{Hello, Message, PREPARING};
 use crate::quorum::Quorum;
 use crate::session::view::SharedView;
@@ -43,7 +42,7 @@ pub(super) fn encode_report(database: StoredDatabase, preparation: Preparation, 
 /// Whether a receiver gets the steps of merges.
 pub(super) fn repeats_merges(hello: &Hello) -> bool {
     let is_in_group = hello.kind != tandem_proto::status::LinkKind::Peer;
-    hello.version >= Version::MERGE_STEPS && is_in_group && hello.own.is_none()
+    is_in_group && hello.own.is_none()
 }
 
 /// What a switch would mean for a replica.

@@ -8,7 +8,6 @@
 //! ```
 
 use crate::clock::Now;
-use crate::earlier::Version;
 use crate::message::{
     FRAME_HEAD, FrameError, Hello, Message, MessageError, Refusal, RefuseCode, Verdict, Welcome,
     check_frame,
@@ -118,7 +117,6 @@ impl ReservationTable {
     /// purged.
     pub fn attach(&self, store: &Store, hello: &Hello, welcome: &Welcome) -> Option<Owner> {
         let owner = match hello.kind {
-            _ if hello.version < Version::RESERVATIONS => return None,
             LinkKind::Peer => Owner::Member(hello.server_id),
             LinkKind::Replica => Owner::Replica(hello.instance_id.clone()),
             LinkKind::Handover => return None,

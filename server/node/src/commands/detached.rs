@@ -248,11 +248,7 @@ struct Attempt {
 impl Attempt {
     /// Copies the keys. Returns `None` if one of several has another type, because a long string would be copied in
     /// full.
-    fn copy<'s>(
-        &self,
-        server: &'s Server,
-        now: Stamp,
-    ) -> Result<Option<DetachedKeys<'s>>, StoreError> {
+    fn copy(&self, server: &Server, now: Stamp) -> Result<Option<DetachedKeys>, StoreError> {
         let indexes = key_indexes(self.spec.id, self.words.len());
         let keys: Vec<&[u8]> = indexes.map(|at| self.words[at].as_slice()).collect();
         let database = database(server, self.circumstances.database)?;

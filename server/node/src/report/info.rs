@@ -16,6 +16,7 @@ use crate::state::interpreter;
 use crate::state::server::Server;
 use crate::stats::{LOG_LINES_DROPPED, Rate};
 use std::sync::atomic::{AtomicU64, Ordering};
+use tandem_instance::base::machine;
 use tandem_instance::base::machine::wall_ms;
 use tandem_instance::base::memory;
 use tandem_instance::base::publication::Topic;
@@ -362,8 +363,9 @@ fn about_tandem(server: &Server, out: &mut String) {
     field(out, "records_received_twice", duplicates);
     let heartbeats = server.upkeep.counts.heartbeats();
     field(out, "heartbeats_written", heartbeats);
-    // The deprecated name of the previous field.
-    field(out, "marks_written", heartbeats);
+    let level = server.instance.level.status(machine::uptime_ms());
+    field(out, "data_level", level.level);
+    field(out, "data_level_awaits", level.awaited);
     field(out, "lives_closed", server.upkeep.counts.closed());
     let skew = server.upkeep.skew_ms.load(Ordering::Relaxed);
     field(out, "clock_skew_ms", skew);

@@ -3,6 +3,7 @@
 use crate::state::server::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
+use tandem_instance::base::machine;
 use tandem_instance::base::machine::wall_ms;
 use tandem_instance::identity::Filling;
 use tandem_link::neighbours::Neighbour;
@@ -114,6 +115,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         rw: instance.routing.status(),
         can_vote: true,
         can_elect: true,
+        level: Some(Box::new(instance.level.status(machine::uptime_ms()))),
         quorum: instance.quorum_status(),
         archive: server.upkeep.archived.status(),
         contacts: Box::new(instance.contacts()),

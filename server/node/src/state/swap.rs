@@ -77,11 +77,6 @@ impl Server {
             "with duplications; let clients SELECT the other database, or RENAME keys in a transaction"
         } else if instance.meta().groups().len() > 1 {
             "with other masters; let clients SELECT the other database, or RENAME keys in a transaction"
-        } else if self
-            .links()
-            .is_some_and(|it| it.has_receiver_without_swaps())
-        {
-            "while a replica runs an earlier release; upgrade it first"
         } else {
             return Ok(());
         };
@@ -114,9 +109,6 @@ impl Server {
     fn renumbered(&self) {
         let numbering = self.instance.store.numberings().current();
         self.frontend.notifier.set_numbering(numbering);
-        if let Some(links) = self.links() {
-            links.close_receivers_without_swaps();
-        }
         self.send_all(&|| Message::Renumbered);
         self.await_commands(COMMANDS_TIMEOUT);
         self.tracker.replaced();

@@ -11,7 +11,7 @@ use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::Machine;
 use tandem_instance::identity::{Meta, Peer, StoredRole, Target};
 use tandem_link::Message;
-use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, frame_length};
+use tandem_link::message::{FRAME_BYTES_MAX, FRAME_HEAD, frame_length};
 use tandem_link::proof::Challenge;
 use tandem_merge::{Dot, Effect, EffectWriter, NEVER, Objects, Origin, Watermarks};
 use tandem_node::notify::Frontend;
@@ -455,7 +455,7 @@ pub(crate) async fn send(socket: &mut (impl AsyncWrite + Unpin), message: &Messa
 pub(crate) async fn let_in(socket: &mut TcpStream) {
     read_message(socket).await;
     let challenge = Challenge {
-        format: FORMAT,
+        version: tandem_link::Version::CURRENT,
         nonce: [0; 32],
         is_required: false,
     };

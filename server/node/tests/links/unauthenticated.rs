@@ -7,20 +7,20 @@ use tandem_client::anonymous;
 use tandem_config::{Config, LINK_PORT_OFFSET, Secret, password_hash};
 use tandem_instance::identity::StoredRole;
 use tandem_instance::socket::{self, Socket};
-use tandem_link::message::{FORMAT, WelcomeDatabase};
+use tandem_link::message::WelcomeDatabase;
 use tandem_link::proof::{Greeting, Side, Transcript};
 use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, Version, Welcome};
-use tandem_merge::{Kind, Origin, OriginIndex, Origins, VersionVector};
+use tandem_merge::{Origin, OriginIndex, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Refused;
 use tandem_proto::{Epoch, ServerId, StoredDatabase};
-use tandem_store::{SYSTEM, StoreError};
+use tandem_store::SYSTEM;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 pub(crate) fn hello() -> Hello {
     Hello {
-        version: Version::MERGE_STEPS,
+        version: Version::PREVIOUS,
         kind: LinkKind::Replica,
         cluster_id: "f".repeat(40),
         cluster_agreed: false,
@@ -44,9 +44,9 @@ pub(crate) async fn dial(node: &Node) -> TcpStream {
 }
 
 /// Sends a greeting, and returns it with the challenge.
-async fn greet(socket: &mut TcpStream, format: u32) -> Transcript {
+async fn greet(socket: &mut TcpStream, version: Version) -> Transcript {
     let nonce = [0; 32];
-    let greeting = Greeting { format, nonce };
+    let greeting = Greeting { version, nonce };
     let mut bytes = Vec::new();
     greeting.encode(&mut bytes);
     socket.write_all(&bytes).await.expect("sends");
@@ -63,7 +63,7 @@ async fn greet(socket: &mut TcpStream, format: u32) -> Transcript {
 /// Proves a secret in a version without encryption, and returns the connection before the answer.
 async fn prove_in_clear(node: &Node, version: Version, secret: &str) -> TcpStream {
     let mut socket = dial(node).await;
-    let said = greet(&mut socket, version.format()).await;
+    let said = greet(&mut socket, version).await;
     let proof = said.prove(Side::Receiver, secret.as_bytes());
     send(&mut socket, &Message::Proofs(vec![proof])).await;
     socket
@@ -72,7 +72,7 @@ async fn prove_in_clear(node: &Node, version: Version, secret: &str) -> TcpStrea
 /// Like [`prove_in_clear`], with encryption.
 async fn prove(node: &Node, secret: &str) -> Socket {
     let mut socket = dial(node).await;
-    let mut said = greet(&mut socket, FORMAT).await;
+    let mut said = greet(&mut socket, Version::CURRENT).await;
     let socket = socket::encrypt_dialled(Socket::Left(socket)).await;
     let mut socket = socket.expect("is encrypted");
     said.binding = socket::binding(&socket).expect("has a session");
@@ -217,7 +217,7 @@ async fn a_link_secret_replaces_the_password_and_both_sides_prove_it() {
 async fn the_previous_release_is_linked_without_encryption() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), with_password).await;
-    let mut socket = prove_in_clear(&node, Version::MERGE_STEPS, "right").await;
+    let mut socket = prove_in_clear(&node, Version::PREVIOUS, "right").await;
     expect_proof(&mut socket).await;
     send(&mut socket, &Message::Hello(Box::new(hello()))).await;
     let answer = read_message(&mut socket).await;
@@ -270,7 +270,7 @@ async fn the_hash_of_a_password_does_not_replace_it() {
     let config = Config::load(&["--user", "default", "on", ">right", "+@all"].map(String::from));
     node.frontend.users.configure(&config.expect("is valid"));
     let hash = password_hash(b"right");
-    let mut socket = prove_in_clear(&node, Version::MERGE_STEPS, &hash).await;
+    let mut socket = prove_in_clear(&node, Version::PREVIOUS, &hash).await;
     assert_eq!(refusal(&mut socket).await.code, RefuseCode::Auth);
     let mut socket = prove(&node, &hash).await;
     expect_proof(&mut socket).await;
@@ -328,44 +328,11 @@ async fn a_proof_cannot_be_replayed() {
     let node = node(directory.path(), with_link_secret).await;
     let mut nonces = Vec::new();
     for _ in 0..2 {
-        let challenge = greet(&mut dial(&node).await, FORMAT).await.challenge;
+        let challenge = greet(&mut dial(&node).await, Version::CURRENT)
+            .await
+            .challenge;
         assert!(challenge.is_required);
         nonces.push(challenge.nonce);
     }
     assert_ne!(nonces[0], nonces[1]);
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_former_release_and_documents_exclude_each_other() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let node = node(directory.path(), with_password).await;
-    let database = node.database(0);
-    let create = || {
-        let mut locked = database.lock_one(b"k", node.instance.clock.now())?;
-        let (_, effects) = locked.draft(|draft| draft.put(b"k", Kind::Json, b"", b"\x001"))?;
-        locked.commit(&effects)
-    };
-    let mut socket = link_without_documents(&node).await;
-    read_message(&mut socket).await;
-    assert!(matches!(create(), Err(StoreError::EarlierReceiver)));
-    drop(socket);
-    until("the receiver has left", || create().is_ok()).await;
-    // The log still has the document.
-    node.delete(0, "k");
-    let mut socket = link_without_documents(&node).await;
-    assert!(
-        refusal(&mut socket)
-            .await
-            .reason
-            .contains("JSON or Bloom filters")
-    );
-}
-
-async fn link_without_documents(node: &Node) -> TcpStream {
-    let version = Version::SWAPS;
-    let mut socket = prove_in_clear(node, version, "right").await;
-    expect_proof(&mut socket).await;
-    let hello = Hello { version, ..hello() };
-    send(&mut socket, &Message::Hello(Box::new(hello))).await;
-    socket
 }

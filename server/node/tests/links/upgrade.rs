@@ -1,45 +1,29 @@
-//! Release 0.1.0 never receives packed JSON, and does not stop the writes.
+//! New records wait for the previous release, which never receives them. Older releases are refused.
 
 use crate::support::{Node, Setup, converged, read_message, send, until};
 use crate::unauthenticated::{dial, hello, refusal};
-use tandem_link::backup::Export;
+use tandem_instance::level::CURRENT;
 use tandem_link::proof::Greeting;
-use tandem_link::{Hello, Message, Version};
-use tandem_merge::Kind;
+use tandem_link::{Message, RefuseCode, Version};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
-/// Writes a document, and returns whether it was allowed to be packed.
-fn save(node: &Node) -> bool {
-    let database = node.database(0);
-    let mut locked = database
-        .lock_one(b"k", node.instance.clock.now())
-        .expect("locks");
-    let drafted = locked.draft(|draft| {
-        draft.put(b"k", Kind::Json, b"", b"\x001");
-        draft.packs_json()
-    });
-    let (is_packed, effects) = drafted.expect("drafts");
-    locked.commit(&effects).expect("commits");
-    is_packed
-}
-
-/// Sends the hello of a replica of release 0.1.0.
-async fn link_earlier(node: &Node) -> TcpStream {
-    let version = Version::MODULE_TYPES;
+async fn greet(node: &Node, version: Version) -> TcpStream {
     let mut socket = dial(node).await;
     let mut bytes = Vec::new();
-    Greeting {
-        format: version.format(),
-        nonce: [0; 32],
-    }
-    .encode(&mut bytes);
+    let nonce = [0; 32];
+    Greeting { version, nonce }.encode(&mut bytes);
     socket.write_all(&bytes).await.expect("sends");
+    socket
+}
+
+/// Sends the hello of a replica of the previous release.
+async fn link_previous(node: &Node) -> TcpStream {
+    let mut socket = greet(node, Version::PREVIOUS).await;
     read_message(&mut socket).await;
     send(&mut socket, &Message::Proofs(Vec::new())).await;
     read_message(&mut socket).await;
-    let hello = Hello { version, ..hello() };
-    send(&mut socket, &Message::Hello(Box::new(hello))).await;
+    send(&mut socket, &Message::Hello(Box::new(hello()))).await;
     socket
 }
 
@@ -54,56 +38,75 @@ async fn start_group(directories: &[tempfile::TempDir; 2]) -> [Node; 2] {
     [primary, replica]
 }
 
-fn has_barrier_in_backup(node: &Node) -> bool {
-    let mut frames = Vec::new();
-    let mut export = Export::begin(&node.database(0), &mut frames).expect("begins");
-    while export.step(&mut frames).expect("reads") {}
-    String::from_utf8_lossy(&frames).contains("packed JSON")
+fn admits_new_records(node: &Node) -> bool {
+    let (level, now) = (&node.instance.level, node.instance.clock.now());
+    level
+        .admits_new_records(&node.database(0), now)
+        .expect("is a writer")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_new_group_packs_at_once_and_all_of_it_refuses_the_earlier_release() {
-    let directories = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
-    let [primary, replica] = start_group(&directories).await;
-    assert!(save(&primary));
-    primary.set(0, "last", "1");
-    until("has arrived", || replica.get(0, "last").is_some()).await;
-    for node in [&primary, &replica] {
-        let refused = refusal(&mut link_earlier(node).await).await;
-        assert!(refused.reason.contains("packed JSON"), "{refused}");
-        assert!(has_barrier_in_backup(node));
+async fn an_older_release_is_refused_with_the_remedy() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = Node::start(directory.path(), &Setup::new(1)).await;
+    for version in 1..Version::PREVIOUS.0 {
+        let refusal = refusal(&mut greet(&node, Version(version)).await).await;
+        assert_eq!(refusal.code, RefuseCode::Format);
+        assert!(refusal.reason.contains("upgrade the older instance"));
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_earlier_release_behind_another_instance_defers_packing_across_a_restart() {
-    let directories = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+async fn the_previous_release_behind_another_instance_is_awaited_by_name_and_across_a_restart() {
+    let directories = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let [primary, replica] = start_group(&directories).await;
-    let _socket = link_earlier(&replica).await;
-    until("has heard of it", || !primary.instance.meta().is_upgraded).await;
-    assert!(!save(&primary));
-    assert!(!has_barrier_in_backup(&primary));
+    let _link = link_previous(&replica).await;
+    until("has heard of it", || {
+        primary.instance.meta().level < CURRENT
+    })
+    .await;
+    assert_eq!(primary.instance.level.status(0).awaited, "127.0.0.1:1");
+    assert!(!admits_new_records(&primary));
     replica.stop();
     primary.stop();
     let primary = Node::start(directories[0].path(), &Setup::new(1)).await;
-    assert!(primary.instance.store.packing().is_deferred());
+    assert!(primary.instance.level.is_waiting());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn the_link_to_the_earlier_release_ends_before_a_packed_record() {
-    let directory = tempfile::tempdir().expect("a directory");
-    let node = Node::start(directory.path(), &Setup::new(1)).await;
-    node.promote();
-    let mut socket = link_earlier(&node).await;
-    read_message(&mut socket).await;
-    // This stands for another master that has not heard of the receiver.
-    node.instance.store.packing().allow();
-    assert!(save(&node));
-    node.set(0, "last", "1");
+async fn every_copy_of_a_new_record_refuses_the_previous_release() {
+    let directories = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
+    let [primary, replica] = start_group(&directories).await;
+    assert!(admits_new_records(&primary));
+    primary.set(0, "second", "2");
+    converged(0, &[&primary, &replica]).await;
+    for node in [&primary, &replica] {
+        let refusal = refusal(&mut link_previous(node).await).await;
+        assert!(refusal.reason.contains("cannot read; upgrade it"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_link_to_the_previous_release_ends_before_a_new_record() {
+    let directories = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
+    let [primary, replica] = start_group(&directories).await;
+    let mut link = link_previous(&replica).await;
+    read_message(&mut link).await;
+    // As a master does that has not heard of the wait.
+    let (now, mark) = (
+        primary.instance.clock.now(),
+        tandem_store::mark::Mark::Level(CURRENT),
+    );
+    primary
+        .database(0)
+        .append_mark(now, mark)
+        .expect("is a writer");
+    primary.set(0, "second", "unreadable");
     loop {
-        match Message::decode(&read_message(&mut socket).await).expect("decodes") {
-            Message::Bye { reason } => break assert!(reason.contains("packed JSON"), "{reason}"),
-            message => assert!(!matches!(message, Message::Records { .. })),
+        let frame = read_message(&mut link).await;
+        assert!(!frame.array_windows().any(|it| it == b"unreadable"));
+        if let Ok(Message::Bye { reason }) = Message::decode(&frame) {
+            return assert!(reason.contains("upgrade it"), "{reason}");
         }
     }
 }

@@ -301,22 +301,6 @@ fn a_scan_sees_every_key_once_also_in_steps_inside_transactions() {
 }
 
 #[test]
-fn a_scan_continues_from_the_48_bit_cursor_of_an_earlier_build() {
-    let site = Site::start(&[]);
-    let mut client = site.client();
-    for n in 0..100 {
-        client.ok(&["SET", &format!("key:{n}"), "v"]);
-    }
-    let first = client.call_line("SCAN 0");
-    let cursor = first.as_elements().expect("a cursor and keys")[0].as_str();
-    let cursor: u64 = cursor.expect("a cursor").parse().expect("a number");
-    let rest = client.call_line(&format!("SCAN {} COUNT 100", cursor << 17));
-    assert_eq!(rest, client.call_line(&format!("SCAN {cursor} COUNT 100")));
-    let keys = rest.as_elements().expect("a cursor and keys")[1].as_elements();
-    assert_eq!(keys.expect("keys").len(), 90);
-}
-
-#[test]
 fn commands_are_refused_before_authentication() {
     let site = Site::start(&["--requirepass", "secret"]);
     let mut client = site.client();

@@ -182,9 +182,9 @@ fn the_page_shows_what_the_documentation_lists() {
     assert_eq!(value("tandem_role{role=\"replica\"}"), Some(0.0));
     assert_eq!(value("tandem_writable"), Some(1.0));
     assert_eq!(value("tandem_quorum_voters"), Some(0.0));
-    assert_eq!(value("tandem_memory_stalled"), Some(0.0));
-    assert_eq!(value("tandem_lost_places_total"), Some(0.0));
-    let silence = format!("tandem_link_silence_seconds{labels}}}");
+    assert_eq!(value("tandem_writes_throttled"), Some(0.0));
+    assert_eq!(value("tandem_partial_resyncs_refused_total"), Some(0.0));
+    let silence = format!("tandem_link_last_message_age_seconds{labels}}}");
     assert!(sample(&get(replica_port, "/metrics").1, &silence).is_some());
     assert_eq!(value("tandem_recovering"), Some(0.0));
     assert!(value("tandem_disk_total_bytes").is_some_and(|bytes| bytes > 0.0));

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_instance::base::machine::uptime_ms;
 use tandem_link::duplication::{Holdings, Summary};
+use tandem_proto::status::LevelStatus;
 use tokio::io::{ReadHalf, WriteHalf};
 use tokio::task::block_in_place;
 
@@ -32,9 +33,13 @@ pub(super) const REPORT_BYTES_MAX: usize = 16 << 20;
 struct Report {
     summaries: Vec<Summary>,
     holdings: Holdings,
-    /// Remaining time of an [upgrade](tandem_instance::earlier::upgrade). Release 0.1.0 does not send it.
-    upgrade_ms: Option<u64>,
-    definitions: Notices,
+    /// The [level](tandem_instance::level) of the sender. Release 0.3.0 sends none.
+    level: Option<LevelStatus>,
+    /// Always 0. Release 0.3.0 takes its absence for the sign of an older release.
+    #[serde(skip_deserializing)]
+    upgrade_ms: u64,
+    /// Absent only before release 0.3.0.
+    definitions: Option<Notices>,
     /// Why the sender ends the connection.
     refusal: Option<String>,
 }
@@ -63,12 +68,13 @@ async fn send_reports(gateway: &Gateway, remote: &str, line: &mut WriteHalf<Line
     let mut sent_definitions = Sent::new();
     loop {
         let catalog = gateway.shared.instance.catalog.known();
+        let notices = gateway
+            .definitions
+            .notices(&catalog, remote, &mut sent_definitions);
         let mut report = Report {
             holdings: gateway.facts().own,
-            upgrade_ms: Some(gateway.shared.upgrade.remaining_ms(uptime_ms())),
-            definitions: gateway
-                .definitions
-                .notices(&catalog, remote, &mut sent_definitions),
+            level: Some(gateway.shared.instance.level.status(uptime_ms())),
+            definitions: Some(notices),
             ..Report::default()
         };
         report
@@ -101,10 +107,17 @@ async fn receive_reports(
                 reason.replace(char::is_control, " ")
             );
         }
-        gateway
-            .shared
-            .upgrade
-            .note_report(report.upgrade_ms, uptime_ms());
+        let Some(definitions) = report.definitions else {
+            return Ok(format!(
+                "{remote} runs a release before 0.3.0; upgrade it, one release at a time"
+            ));
+        };
+        let level = &gateway.shared.instance.level;
+        level.note_site(
+            format!("cluster {remote}"),
+            report.level.as_ref(),
+            uptime_ms(),
+        );
         // All are kept, because a late write of a former gateway can replace a stored one.
         summaries.retain(|old| report.summaries.iter().all(|new| new.name != old.name));
         summaries.extend(report.summaries);
@@ -121,7 +134,7 @@ async fn receive_reports(
         if let Err(reason) = stored? {
             return Ok(reason);
         }
-        gateway.definitions.hear(remote, report.definitions);
+        gateway.definitions.hear(remote, definitions);
         let latest = Arc::new(report.holdings);
         gateway.note_report(remote, &latest);
         if holdings.replace(latest).is_none() {

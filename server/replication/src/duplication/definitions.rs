@@ -39,7 +39,7 @@ pub(super) struct Notice {
     encoded: Option<String>,
 }
 
-/// Notices by the name of their kind, so that a later release can add kinds. Releases up to 0.2.0 send none.
+/// Notices by the name of their kind, so that a later release can add kinds.
 pub(super) type Notices = BTreeMap<String, Notice>;
 
 /// For each kind, both versions at the time that one connection has last sent it, and that time.

@@ -127,9 +127,11 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
         plan.remotes = catalog.usable_remotes(gateway.deployment.as_deref());
         plan.flows = catalog.flows(&facts);
     }
-    let is_absent = |remote: &String| !facts.remotes.contains_key(remote);
-    if is_gateway && plan.remotes.keys().any(is_absent) {
-        shared.upgrade.note_absence(uptime_ms());
+    let is_absent = |remote: &&String| is_gateway && !facts.remotes.contains_key(*remote);
+    if let Some(remote) = plan.remotes.keys().find(is_absent) {
+        instance
+            .level
+            .note_absence(&format!("cluster {remote}"), uptime_ms());
     }
     sample_lag(gateway, &plan, &facts);
     note_unused(instance, &catalog, &facts);

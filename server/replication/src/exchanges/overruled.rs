@@ -1,7 +1,7 @@
 //! Copies the journal of conflicts over links, because only one instance sees some conflicts.
 //!
 //! ```text
-//! receiver ─ Pong(CONFLICTS_WANTED) ─▶ source       earlier releases and tunnels ignore it
+//! receiver ─ Pong(CONFLICTS_WANTED) ─▶ source       tunnels ignore it
 //! receiver ◀─ Conflicts ────────────── source       the first one is empty; then the whole journal, then new entries
 //! replica  ─ Conflicts ──────────────▶ source       likewise; a peer has a link of its own for this direction
 //! ```

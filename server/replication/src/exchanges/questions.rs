@@ -1,13 +1,12 @@
 //! The receiver's side of the question how current its source is. [`tandem_link::freshness`] describes the exchange.
 
-use super::earlier::estimate;
 use crate::state::reports::encode_standing;
 use crate::state::shared::Shared;
 use crate::state::upstream::Upstream;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_instance::base::machine::{now, uptime_ms};
+use tandem_instance::base::machine::uptime_ms;
 use tandem_link::Message;
 use tandem_link::freshness::{CURRENT_MS, QUESTION_PERIOD_MS, Report, Standing};
 use tandem_link::message::FRESHNESS_WANTED;
@@ -16,8 +15,6 @@ use tokio::time::sleep;
 
 /// Interval between questions while this instance waits for other sites.
 const RETURNING_PERIOD_MS: u64 = 100;
-/// Time without an answer after which a source counts as one of an earlier release.
-const UNANSWERED_MS: u64 = 1_500;
 
 /// Asks until the link ends and drops it. `is_whole` says that the source has refused no database.
 pub(crate) async fn ask(
@@ -30,7 +27,6 @@ pub(crate) async fn ask(
     if is_whole {
         shared.sources.lock().add(&listed);
     }
-    let begun_ms = uptime_ms();
     loop {
         let standing = shared.instance.freshness.standing();
         let mut frames = Vec::new();
@@ -49,10 +45,6 @@ pub(crate) async fn ask(
             Standing::Returning { .. } => RETURNING_PERIOD_MS,
         };
         sleep(Duration::from_millis(period_ms)).await;
-        let has_answered = upstream.answers.lock().standing.is_some();
-        if !has_answered && now().since(begun_ms) >= UNANSWERED_MS {
-            estimate(shared, upstream);
-        }
     }
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 use tandem_config::password_hash;
 use tandem_instance::base::unauthenticated::Permit;
 use tandem_instance::socket::{self, Socket};
-use tandem_link::message::{Call, FRAME_BYTES_MAX, OPENING_BYTES_MAX, RangeRequest, agreed_format};
+use tandem_link::message::{Call, FRAME_BYTES_MAX, OPENING_BYTES_MAX, RangeRequest};
 use tandem_link::proof::{Challenge, Greeting, Side, Transcript};
 use tandem_link::{Hello, Message, Refusal, RefuseCode, Version};
 use tokio::time::sleep;
@@ -138,7 +138,7 @@ impl<'s> Credentials<'s> {
         read_frame(&mut socket, &mut frame, OPENING_BYTES_MAX, PROOF_TIMEOUT).await?;
         let greeting = Greeting::decode(&frame)?;
         let challenge = Challenge {
-            format: agreed_format(greeting.format),
+            version: greeting.version.min(Version::CURRENT),
             nonce: random_nonce()?,
             is_required: self.needs_secret(),
         };
@@ -214,10 +214,7 @@ fn check_connection(
     address: SocketAddr,
     challenge: &Challenge,
 ) -> Result<(), Refusal> {
-    if !Version::latest_in(challenge.format).is_supported() {
-        let text = "the receiver runs a release that is too old; upgrade it";
-        return Err(Refusal::new(RefuseCode::Format, text));
-    }
+    challenge.version.check()?;
     let config = shared.instance.config.read();
     let is_plain = matches!(socket, Socket::Left(_));
     let text = if config.denies(address.ip(), challenge.is_required) {

@@ -6,7 +6,6 @@ use crate::state::spares::SourceInfo;
 use crate::transport::wire::{WireError, read_frame, within, write_bytes, write_message};
 use tandem_config::{Secret, password_hash};
 use tandem_instance::socket::{self, Socket};
-use tandem_link::message::FORMAT;
 use tandem_link::proof::{Challenge, Greeting, Nonce, PROOFS_MAX, Side, Transcript};
 use tandem_link::{Message, Refusal, RefuseCode, Version};
 
@@ -32,7 +31,7 @@ pub(super) fn random_nonce() -> Result<Nonce, WireError> {
 
 /// Whether the proofs, and everything after them, are sent in a TLS session that they cover.
 pub(super) fn is_encrypted(challenge: &Challenge) -> bool {
-    challenge.is_required && Version::latest_in(challenge.format) >= Version::ENCRYPTION
+    challenge.is_required && !challenge.version.is_previous()
 }
 
 /// Authenticates a new connection, and returns it ready for a hello, a call or a request.
@@ -49,7 +48,7 @@ pub(crate) async fn introduce(
     }
     let is_proved = exchange_proofs(settings, &mut socket, &said).await?;
     let source = SourceInfo {
-        version: Version::latest_in(said.challenge.format),
+        version: said.challenge.version,
         is_trusted: is_proved || settings.secrets.given.is_empty(),
     };
     Ok((socket, source))
@@ -57,7 +56,7 @@ pub(crate) async fn introduce(
 
 async fn greet(settings: &Settings, socket: &mut Socket) -> Result<Transcript, HandshakeError> {
     let greeting = Greeting {
-        format: FORMAT,
+        version: Version::CURRENT,
         nonce: random_nonce()?,
     };
     let mut buffer = Vec::new();
@@ -69,10 +68,7 @@ async fn greet(settings: &Settings, socket: &mut Socket) -> Result<Transcript, H
         Message::Refuse(refusal) => return Err(refusal.into()),
         _ => return Err(WireError::Unexpected("neither challenge nor refusal").into()),
     };
-    if !Version::latest_in(challenge.format).is_supported() {
-        let text = format!("the source requires link protocol {}", challenge.format);
-        return Err(Refusal::new(RefuseCode::Format, text).into());
-    }
+    challenge.version.check()?;
     Ok(Transcript {
         greeting,
         challenge,

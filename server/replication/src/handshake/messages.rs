@@ -4,7 +4,6 @@ use crate::state::shared::{Settings, Shared};
 use crate::state::upstream::LinkSpec;
 use std::io;
 use tandem_instance::Instance;
-use tandem_instance::earlier;
 use tandem_instance::identity::{Meta, Sibling, StoredRole};
 use tandem_link::handshake::Local;
 use tandem_link::receiver::{has_objects_to_compare, held_databases};
@@ -97,7 +96,7 @@ pub(crate) fn welcome(
         epoch: meta.epoch,
         port: settings.port,
         databases,
-        lead: earlier::links::lead_for(hello.version, lead),
+        lead,
     })
 }
 

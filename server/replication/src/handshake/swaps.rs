@@ -1,7 +1,5 @@
 //! Refuses the links that would show data under the wrong number after `SWAPDB`.
 
-use crate::state::shared::Shared;
-use tandem_instance::earlier::links::check_swaps;
 use tandem_link::{Refusal, RefuseCode};
 use tandem_merge::{Dot, Origins, VersionVector};
 use tandem_proto::StoredDatabase;
@@ -29,13 +27,4 @@ pub(crate) fn check_peer<'a>(
     let text = "only one of the two masters has swapped databases with SWAPDB; start the other one as its replica \
                 first, or restore a backup into new servers";
     Err(Refusal::new(RefuseCode::Database, text))
-}
-
-/// Ends the links that [`check_swaps`] refuses now.
-pub(crate) fn close_refused(shared: &Shared) {
-    for downstream in shared.receivers.lock().iter() {
-        if let Err(refusal) = check_swaps(&shared.instance.store, downstream.version) {
-            downstream.close(&refusal.reason);
-        }
-    }
 }

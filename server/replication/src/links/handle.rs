@@ -1,6 +1,6 @@
 //! The links of an instance, as the rest of the server uses them.
 
-use crate::earlier;
+use crate::exchanges::level;
 use crate::exchanges::publish;
 use crate::peers::{Peers, search};
 use crate::receiver::dialer;
@@ -24,8 +24,8 @@ use tandem_instance::base::publication::Topic;
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::base::writes::Write;
 use tandem_instance::identity::{StoredRole, Target};
+use tandem_link::Endpoint;
 use tandem_link::source::Receiver;
-use tandem_link::{Endpoint, Version};
 use tandem_merge::VersionVector;
 use tandem_proto::status::{LinkKind, LinkStatus, ReceiverStatus, ReservationStatus};
 use tandem_proto::{InstanceId, StoredDatabase};
@@ -90,8 +90,8 @@ impl Links {
         }
         let repair = repair::supervise(Arc::clone(&shared));
         tasks.push(shared.runtime.spawn(boxed(repair)).abort_handle());
-        let upgrade = earlier::supervise(Arc::clone(&shared));
-        tasks.push(shared.runtime.spawn(boxed(upgrade)).abort_handle());
+        let level = level::supervise(Arc::clone(&shared));
+        tasks.push(shared.runtime.spawn(boxed(level)).abort_handle());
         let supervise = dialer::supervise(Arc::clone(&shared));
         tasks.push(shared.runtime.spawn(boxed(supervise)).abort_handle());
         let review = dialer::review_paused(Arc::clone(&shared));
@@ -131,17 +131,6 @@ impl Links {
             .iter()
             .filter(|it| it.receiver.kind == LinkKind::Replica);
         replicas.for_each(|it| it.close(reason));
-    }
-
-    /// Whether a linked receiver runs a release that does not know `SWAPDB`.
-    pub fn has_receiver_without_swaps(&self) -> bool {
-        let receivers = self.shared.receivers.lock();
-        receivers.iter().any(|one| one.version < Version::SWAPS)
-    }
-
-    /// Ends the links of receivers that would show swapped databases under the wrong numbers.
-    pub fn close_receivers_without_swaps(&self) {
-        crate::handshake::swaps::close_refused(&self.shared);
     }
 
     /// Forwards a message that a client has published to all receivers.

@@ -17,7 +17,7 @@ use tokio::time::{Instant, timeout};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Port {
     /// A call to the link port, for decisions among instances. The client port stands in for the instances that cannot
-    /// be called: earlier releases, unlisted ones that have sent no card, and those whose link port is not reachable from here.
+    /// be called: unlisted ones that have sent no card, and those whose link port is not reachable from here.
     Link,
     /// `TANDEM STATUS` at the client port, for those who will send clients or commands there.
     Client,

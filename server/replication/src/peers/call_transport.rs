@@ -33,7 +33,7 @@ pub(crate) fn card_only(shared: &Shared) -> Call {
     }
 }
 
-/// Sends a call, and returns the reply; `None` if the other side takes no calls, like an earlier release.
+/// Sends a call, and returns the reply; `None` if the other side closes the connection instead.
 pub(crate) async fn send(
     shared: &Shared,
     target: &Target,

@@ -15,7 +15,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_instance::base::machine::now;
-use tandem_instance::earlier;
 use tandem_instance::identity::Target;
 use tandem_link::freshness::Scope;
 use tandem_link::message::{FRAME_BYTES_MAX, Hello, Lead, WelcomeDatabase};
@@ -83,10 +82,9 @@ pub async fn send(
     };
     let run = run_of(shared, hello.databases.first().map(|it| it.number));
     let mut answer = block_in_place(|| answer(&hello))?;
-    shared.upgrade.meet(hello.version, now().uptime_ms);
-    let admitted = block_in_place(|| earlier::links::admit_receiver(store, hello.version));
-    if let Err(refusal) = &admitted {
-        answer.verdict = Verdict::Refused(refusal.clone());
+    let admitted = block_in_place(|| shared.instance.level.check_receiver(store, hello.version));
+    if let Err(refusal) = admitted {
+        answer.verdict = Verdict::Refused(refusal);
     }
     let verdict = answer.verdict.clone();
     let scope = Scope::Database(answer.number);
@@ -132,8 +130,7 @@ pub async fn receive(
     let mut hello = hello(
         shared,
         &settings,
-        // A tunnel has no greeting, and later versions concern only the links within a group.
-        Version::PACKED_JSON,
+        Version::CURRENT,
         LinkKind::Peer,
         false,
         *requested,
@@ -159,7 +156,7 @@ pub async fn receive(
         run: hello.run,
     };
     let upstream = Upstream::with_scope(wanted.clone(), Scope::Database(number), None);
-    upstream.met(&hello, &welcome);
+    upstream.met(&welcome);
     upstream.record_message();
     let agreed = Agreed {
         adoption: Adoption::new(&wanted, &welcome, Decision::default()),

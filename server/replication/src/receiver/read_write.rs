@@ -108,7 +108,10 @@ async fn read(
         match Lane::of(&payload) {
             Lane::Control => {
                 let message = Message::decode(&payload).map_err(WireError::from)?;
-                shared.upgrade.hear(&message, uptime_ms());
+                if let Message::Level(status) = message {
+                    shared.instance.level.hear(&status, uptime_ms());
+                    continue;
+                }
                 if let Message::AuditQuestion { database, question } = message {
                     let sent = asked.try_send((database, question.to_vec()));
                     sent.map_err(|_| WireError::Unexpected("a question before the last answer"))?;

@@ -7,9 +7,9 @@
 //! The applier thread of a replica also runs the reader and the writer while it keeps up (`transport::shortcut`).
 
 use super::apply::{Applier, ApplyError, withheld_by};
-use super::earlier::tell_upgrade;
 use super::read_write::Transport;
 use crate::exchanges::audit::answer_questions;
+use crate::exchanges::level;
 use crate::exchanges::overruled::{self, Exchange};
 use crate::exchanges::questions;
 use crate::handshake::authenticate::{HandshakeError, introduce};
@@ -34,6 +34,7 @@ use tandem_instance::base::threads::applying_threads;
 use tandem_instance::identity::{StoredRole, Target};
 use tandem_instance::socket;
 use tandem_instance::socket::Socket;
+use tandem_link::freshness::Scope;
 use tandem_link::handshake::check_welcome;
 use tandem_link::message::FRAME_BYTES_MAX;
 use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
@@ -178,7 +179,7 @@ async fn session(
         exchange_hello(shared, &settings, upstream, source, requested, &mut socket).await?;
     contact.worked = true;
     upstream.record_message();
-    upstream.met(&agreed.hello, &agreed.welcome);
+    upstream.met(&agreed.welcome);
     if let Some(refill) = upstream.refill.lock().as_mut() {
         refill.answered(&agreed.welcome);
     }
@@ -217,7 +218,7 @@ async fn open(
 ///
 /// This precedes the hello, from which the stranger would take an epoch and a replica. It follows the connection of the
 /// link, which breaks if the address changes hands afterwards. An older connection that still works leads to the same
-/// process. An earlier release has no card, and passes.
+/// process.
 async fn check_source(shared: &Shared, upstream: &Upstream) -> Result<(), Failure> {
     let target = &upstream.wanted.target;
     let Some(reply) = send(shared, target, &card_only(shared)).await? else {
@@ -260,7 +261,7 @@ pub(crate) async fn pull(
         }
     };
     let exchange = Exchange::of(&agreed);
-    let version = agreed.hello.version;
+    let (name, version) = (upstream.wanted.target.to_string(), agreed.hello.version);
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, frames) = mpsc::channel(QUEUE_FRAMES);
     let (asked, audited) = mpsc::channel(1);
@@ -303,7 +304,7 @@ pub(crate) async fn pull(
         never = Box::pin(overruled::request(shared, exchange, &offered, &outgoing)) => match never {},
         never = Box::pin(asking), if asks => match never {},
         ended = run_timers(shared, &acks, &outgoing) => ended,
-        () = tell_upgrade(shared, version, &outgoing) => Ok(()),
+        never = level::tell_source(shared, name, version, &outgoing), if upstream.scope == Scope::All => match never {},
         ended = retry_refused(refused) => ended,
         ended = await_refill(shared, upstream) => ended,
         applied = &mut applying => {

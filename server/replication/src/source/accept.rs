@@ -23,7 +23,6 @@ use tandem_instance::Instance;
 use tandem_instance::base::machine::now;
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::base::unauthenticated::{Bounds, ConnectionLimiter, Permit};
-use tandem_instance::earlier;
 use tandem_instance::identity::Target;
 use tandem_instance::socket;
 use tandem_instance::socket::Socket;
@@ -33,7 +32,6 @@ use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
 use tandem_proto::{Epoch, StoredDatabase};
-use tandem_store::earlier::EarlierReceiver;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
@@ -179,8 +177,6 @@ async fn serve_link(
 struct HelloOutcome {
     welcome: Welcome,
     cluster_id: String,
-    /// Held for as long as a receiver of an earlier release is linked.
-    _earlier: Option<EarlierReceiver>,
 }
 
 /// Decides about a hello, and stores the decision if necessary.
@@ -196,9 +192,9 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
         reservations.check_removed(hello.server_id, held.clone())?;
         swaps::check_peer(&instance.store, held.clone())?;
     }
-    earlier::links::check_swaps(&instance.store, hello.version)?;
-    shared.upgrade.meet(hello.version, now().uptime_ms);
-    let token = earlier::links::admit_receiver(&instance.store, hello.version)?;
+    instance
+        .level
+        .check_receiver(&instance.store, hello.version)?;
     let decision = decide(hello, &local(&meta, &meta.peer_ids()));
     if let Err(refusal) = &decision
         && refusal.code == RefuseCode::Superseded
@@ -229,7 +225,6 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
     Ok(HelloOutcome {
         welcome,
         cluster_id,
-        _earlier: token,
     })
 }
 
@@ -323,8 +318,6 @@ async fn attend(
 ) -> Message<'static> {
     let receiver = &downstream.receiver;
     let entered = enter(shared, downstream);
-    // Databases may have been swapped since the hello.
-    swaps::close_refused(shared);
     tracing::info!(
         kind = ?receiver.kind,
         host = receiver.host.as_str(),

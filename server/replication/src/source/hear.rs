@@ -20,11 +20,13 @@ pub(crate) fn hear(
     message: Message<'_>,
     now: Now,
 ) -> Result<MessageOutcome, WireError> {
-    shared.upgrade.meet(downstream.version, now.uptime_ms);
-    shared.upgrade.hear(&message, now.uptime_ms);
     match message {
         Message::AuditAnswer { answer } => {
             downstream.deliver_answer(answer)?;
+            return Ok(MessageOutcome::default());
+        }
+        Message::Level(status) => {
+            shared.instance.level.hear(&status, now.uptime_ms);
             return Ok(MessageOutcome::default());
         }
         Message::Conflicts { packed } => {

@@ -8,7 +8,6 @@ use crate::state::voter_links::{Channel, Loan};
 use crate::transport::line::Arrival;
 use crate::transport::wire::WireError;
 use tandem_instance::base::machine::{now, uptime_ms};
-use tandem_instance::earlier::links::check_packing;
 use tandem_link::Message;
 use tandem_link::source::Backlog;
 use tokio::task::block_in_place;
@@ -85,7 +84,10 @@ pub(crate) fn send(
         }
         check_open(downstream)?;
         if out.len() > before {
-            check_packing(store, downstream.version)?;
+            shared
+                .instance
+                .level
+                .check_receiver(store, downstream.version)?;
         }
         Ok::<_, SendError>(Sent {
             batch_bytes,

@@ -6,6 +6,7 @@
 
 use super::error::SendError;
 use super::round::{User, receive, receive_lent, send, send_lent};
+use crate::exchanges::level;
 use crate::state::downstream::Downstream;
 use crate::state::shared::{PING_PERIOD, Settings, Shared};
 use crate::state::voter_links::{Channel, Loan, VoterLink};
@@ -18,6 +19,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 use tandem_instance::base::machine::{now, uptime_ms};
+use tandem_link::freshness::Scope;
 use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::{Message, SourceSession};
 use tokio::task::coop::consume_budget;
@@ -224,7 +226,12 @@ impl Driver<'_> {
             self.tick_ms = now_ms + PING_PERIOD.as_millis() as u64;
             channel.line.queue(|out| {
                 channel.session.tick(now(), out)?;
-                self.shared.upgrade.tell(now_ms, out);
+                // The gateways and the shards at the ends of a tunnel ask each other.
+                if matches!(self.downstream.scope, Scope::All) {
+                    let receiver = &self.downstream.receiver;
+                    let name = || format!("{}:{}", receiver.host, receiver.port);
+                    level::tell(self.shared, name, self.downstream.version, out);
+                }
                 Ok::<_, SendError>(())
             })?;
         }

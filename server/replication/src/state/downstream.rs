@@ -24,6 +24,7 @@ pub(crate) struct Downstream {
     pub(crate) reports: Reports,
     /// The run in its hello.
     pub(crate) run: u64,
+    pub(crate) scope: Scope,
     /// Version of the protocol on its link.
     pub(crate) version: Version,
     /// Whether its data is compared with this instance's.
@@ -49,8 +50,9 @@ impl Downstream {
             outbox: Outbox::new(hello),
             reports: Reports::new(instance, hello, scope),
             run: hello.run,
+            scope,
             version: hello.version,
-            is_audited: hello.version >= Version::AUDITS && hello.kind != LinkKind::Handover,
+            is_audited: hello.kind != LinkKind::Handover,
             conflicts_wanted: Notify::new(),
             asker: Mutex::default(),
             closing: Mutex::default(),

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use tandem_link::{Hello, SourceSession, Version};
+use tandem_link::{Hello, SourceSession};
 use tandem_lock::Mutex;
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
@@ -23,7 +23,7 @@ pub struct Waiting {
 #[derive(Debug)]
 pub(crate) struct Outbox {
     waiting: Mutex<(usize, VecDeque<Waiting>)>,
-    /// Whether the receiver supports such messages and has clients.
+    /// Whether the receiver has clients.
     pub(crate) is_open: bool,
 }
 
@@ -31,7 +31,7 @@ impl Outbox {
     pub(crate) fn new(hello: &Hello) -> Self {
         Self {
             waiting: Mutex::default(),
-            is_open: hello.version >= Version::PUBLICATIONS && hello.kind != LinkKind::Handover,
+            is_open: hello.kind != LinkKind::Handover,
         }
     }
 

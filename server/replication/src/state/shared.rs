@@ -26,8 +26,8 @@ use tandem_instance::base::live::LiveSet;
 use tandem_instance::base::log_limiter::LogLimiter;
 use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_instance::base::random::random_u64;
-use tandem_instance::earlier::upgrade::Upgrade;
 use tandem_instance::identity::Target;
+use tandem_instance::level;
 use tandem_link::Endpoint;
 use tandem_link::Message;
 use tandem_link::endpoint::Permits;
@@ -81,7 +81,6 @@ pub struct Shared {
     pub(crate) peer_table: PeerTable,
     /// Not set in the relay of `tandem hub`, which has no status.
     pub describe: OnceLock<Describe>,
-    pub(crate) upgrade: Upgrade,
     /// Size of the copies that have restored damaged ranges.
     pub repaired_bytes: AtomicU64,
     /// Uptime in milliseconds at which `DEBUG CUT-LINKS` ends; 0 if it was never used.
@@ -129,12 +128,11 @@ impl Shared {
         let links = Arc::clone(&conflict_added);
         let journal = instance.store.conflicts();
         journal.set_on_entry(Box::new(move || links.notify_waiters()));
-        let upgrade = Upgrade::new(instance.store.packing().clone());
-        if !instance.meta().is_upgraded {
-            upgrade.begin(uptime_ms());
+        if instance.meta().level < level::CURRENT {
+            let awaited = "the reports of other instances".to_owned();
+            instance.level.expect(awaited, uptime_ms());
         }
         Self {
-            upgrade,
             instance,
             clients,
             endpoint: Arc::new(endpoint),

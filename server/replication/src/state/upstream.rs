@@ -9,7 +9,7 @@ use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::identity::Target;
 use tandem_link::freshness::{CURRENT_MS, Scope, Source, Standing};
 use tandem_link::receiver::{Delay, Reason};
-use tandem_link::{FullMode, Hello, Welcome};
+use tandem_link::{FullMode, Welcome};
 use tandem_lock::{Mutex, order};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::transfer::TransferStatus;
@@ -241,13 +241,13 @@ impl Upstream {
     }
 
     /// Records the identity of the source.
-    pub(crate) fn met(&self, hello: &Hello, welcome: &Welcome) {
+    pub(crate) fn met(&self, welcome: &Welcome) {
         self.is_source_gone.store(false, Ordering::Relaxed);
         self.answers.lock().standing = None;
         let mut shown = self.shown.lock();
         shown.server_id = welcome.server_id;
         (shown.run, shown.epoch) = (welcome.run, welcome.epoch);
-        shown.may_be_primary = welcome.may_be_primary(hello.version);
+        shown.may_be_primary = welcome.may_be_primary();
         welcome.instance_id.clone_into(&mut shown.instance_id);
     }
 

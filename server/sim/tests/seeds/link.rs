@@ -151,14 +151,8 @@ impl Link {
         // The relay runs with `binlog-offset-absolute-consistency no`, which makes the hub merge by itself.
         let settings = context.settings;
         let merges = settings.merges_lost_place || (settings.has_relay && instance.group == 0);
-        // Worlds with a sabotage stand for the releases that neither resume nor compare.
-        let version = if context.sabotage == Sabotage::None {
-            Version::CURRENT
-        } else {
-            Version::MODULE_TYPES
-        };
         let mut hello = Hello {
-            version,
+            version: Version::CURRENT,
             kind,
             cluster_id: "world".to_owned(),
             cluster_agreed: true,
@@ -172,7 +166,7 @@ impl Link {
             host: address(receiver).host,
             port: address(receiver).port,
             databases: held_databases(running.store, kind, requested),
-            compares: version == Version::CURRENT && has_objects_to_compare(running.store, None),
+            compares: has_objects_to_compare(running.store, None),
         };
         if let Some(number) = partition {
             hello.merges_lost_place = true;

@@ -81,6 +81,7 @@ impl World {
             expects_late_writes: None,
             writes_set_aside_ms: None,
             can_vote: true,
+            level: None,
             can_elect: instance.electing.is_some(),
             neighbours: instance.electing.is_some().then(|| {
                 let stored = identity.neighbours.iter().cloned();

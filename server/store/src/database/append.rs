@@ -16,6 +16,7 @@ const UNCHECKED_BYTES_MAX: usize = 512 << 10;
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Extras<'a> {
     pub(super) settled: bool,
+    /// Origins that have ended, and [marks](Mark), which are encoded as such.
     pub(super) closes: &'a [Origin],
     pub(super) merge_step: &'a [u8],
 }
@@ -73,11 +74,9 @@ impl Database {
     ) -> Result<Receipt, StoreError> {
         let Extras {
             settled,
-            mut closes,
+            closes,
             merge_step,
         } = extras;
-        let creates_module_type = effects.creates_module_type();
-        let writes_json = effects.writes_json();
         let effects = effects.bytes();
         self.log.check()?;
         if effects.len() > RECORD_BYTES_MAX {
@@ -99,14 +98,6 @@ impl Database {
         } else if self.is_leaving() && MoveMark::has_closed(&commit.history, own) {
             // The origin ends only when the place follows the mark.
             return Err(StoreError::NotWriter);
-        }
-        if creates_module_type && commit.needs_mark()? {
-            closes = const { &[Mark::ModuleTypes.encode()] };
-            // The new manifest tells an earlier release why it cannot open the database.
-            self.needs_checkpoint.store(true, Ordering::Release);
-        }
-        if writes_json && commit.packing.has_begun() && !Mark::PackedJson.is_in(&commit.history) {
-            closes = const { &[Mark::PackedJson.encode(), Mark::ModuleTypes.encode()] };
         }
         let stamp = commit.clock.tick(now);
         debug_assert_eq!(

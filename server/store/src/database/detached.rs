@@ -4,7 +4,7 @@
 //! lock ─▶ detach ─▶ DetachedKeys::read ─▶ effects ─▶ lock ─▶ Locked::is_at(version) ─▶ commit
 //! ```
 
-use super::{Database, Locked};
+use super::Locked;
 use crate::error::StoreError;
 use crate::observer::read_copies;
 use crate::tree::Tree;
@@ -14,8 +14,7 @@ use tandem_merge::{Draft, Object, Objects, OriginIndex, Origins, Stamp};
 
 /// Keys as they were at one moment.
 #[derive(Debug)]
-pub struct DetachedKeys<'d> {
-    database: &'d Database,
+pub struct DetachedKeys {
     now: Stamp,
     version: KeyVersion,
 }
@@ -46,9 +45,9 @@ struct Expiry {
     hidden_upto: Option<Stamp>,
 }
 
-impl<'d> Locked<'d> {
+impl Locked<'_> {
     /// Copies locked keys, and releases the lock. The time grows with the square of their number.
-    pub fn detach(mut self, keys: &[&[u8]]) -> Result<DetachedKeys<'d>, StoreError> {
+    pub fn detach(mut self, keys: &[&[u8]]) -> Result<DetachedKeys, StoreError> {
         let mut watches = Vec::new();
         let mut objects: Vec<Object> = Vec::new();
         for &key in keys {
@@ -71,7 +70,6 @@ impl<'d> Locked<'d> {
             objects,
         };
         Ok(DetachedKeys {
-            database: self.database,
             now: self.now,
             version,
         })
@@ -105,7 +103,7 @@ impl<'d> Locked<'d> {
     }
 }
 
-impl DetachedKeys<'_> {
+impl DetachedKeys {
     /// Runs `read` on a draft of the keys, and returns the version that it has seen.
     ///
     /// # Errors
@@ -117,12 +115,8 @@ impl DetachedKeys<'_> {
     }
 }
 
-impl Objects for DetachedKeys<'_> {
+impl Objects for DetachedKeys {
     fn object(&self, key: &[u8]) -> Option<&Object> {
         self.version.objects.iter().find(|it| it.key() == key)
-    }
-
-    fn packs_json(&self) -> bool {
-        self.database.commit().packs_json()
     }
 }

@@ -163,10 +163,6 @@ impl<'d> LockedKey<'d, '_> {
 }
 
 impl Objects for KeyView<'_> {
-    fn packs_json(&self) -> bool {
-        self.database.commit().packs_json()
-    }
-
     fn is_confirmed(&self, dot: Dot) -> bool {
         self.database.commit().history.is_confirmed(dot)
     }

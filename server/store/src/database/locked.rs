@@ -143,9 +143,6 @@ impl<'d> Locked<'d> {
         if bytes > RECORD_BYTES_MAX {
             return Err(StoreError::TooLarge { bytes });
         }
-        if effects.creates_module_type() {
-            self.database.commit().needs_mark()?;
-        }
         if bytes > 0 {
             self.database.log.check()?;
             self.database.check_open()?;

@@ -462,8 +462,6 @@ fn first_commit(frame: Frame, history: History, last: Stamp) -> Commit {
         header: Vec::new(),
         numberings: Arc::default(),
         numbered_at: 0,
-        earlier_receivers: crate::earlier::EarlierReceivers::default(),
-        packing: crate::earlier::Packing::default(),
         logged_merges: crate::logged_merges::LoggedMerges::default(),
     }
 }

@@ -106,10 +106,6 @@ impl Objects for LockedView<'_, '_> {
         self.find(key, self.locked.shows_outlines.get())
     }
 
-    fn packs_json(&self) -> bool {
-        self.locked.database.commit().packs_json()
-    }
-
     fn is_confirmed(&self, dot: Dot) -> bool {
         self.locked.database.commit().history.is_confirmed(dot)
     }

@@ -55,8 +55,7 @@ fn history(marks: &[Mark]) -> History {
 #[test]
 fn each_mark_keeps_its_encoding() {
     let golden = [
-        (Mark::PackedJson, origin(0xffff_fffc, 0, 0)),
-        (Mark::ModuleTypes, origin(0xffff_fffd, 0, 0)),
+        (Mark::Level(4), origin(0xffff_fffb, 4, 0)),
         (
             of_move(5, INTENT),
             origin(0xffff_fffe, 0xedcb_a987_0000_0005, 0x0000_0001_0000_0007),
@@ -90,7 +89,7 @@ fn each_reader_finds_its_own_marks_in_order() {
         of_move(1, CLOSED),
         of_move(2, INTENT),
         of_move(2, LEAVE),
-        Mark::ModuleTypes,
+        Mark::Level(4),
         Mark::Swap(entry(1)),
         Mark::Swap(entry(2)),
     ];
@@ -108,7 +107,7 @@ fn each_reader_finds_its_own_marks_in_order() {
     let swaps: Vec<_> = SwapEntry::all_in(&history).collect();
     assert_eq!(swaps, [entry(1), entry(2)]);
 
-    assert_eq!(Mark::ModuleTypes.record_in(&history), Some(record(4)));
+    assert_eq!(Mark::Level(4).record_in(&history), Some(record(4)));
     assert!(!of_move(2, CLOSED).is_in(&history));
     assert_eq!(MoveMark::switches_in(&history, CLUSTER + 1).next(), None);
 }

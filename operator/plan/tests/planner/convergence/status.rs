@@ -91,6 +91,7 @@ impl World {
             can_vote: true,
             neighbours: None,
             can_elect: true,
+            level: None,
             quorum: instance.quorum.clone(),
             archive: None,
         }

@@ -30,6 +30,20 @@ fn agreed(world: &mut World, line: &str) -> Value {
     replies[0].clone()
 }
 
+/// Replaces the document of a site, if it has one, with the same one in the form of release 0.1.0.
+fn unpack(world: &mut World, at: usize) {
+    let text = world.run(at, "JSON.GET k");
+    if let Some(document) = text
+        .as_bytes()
+        .and_then(|it| serde_json::from_slice(it).ok())
+    {
+        world.run(at, "DEL k");
+        world.write(at, "unpack", |draft, _| {
+            crate::unpacked_json::store(draft, &document);
+        });
+    }
+}
+
 #[test]
 fn random_commands_leave_one_valid_document() {
     for seed in 0..seeds(500) {
@@ -37,7 +51,9 @@ fn random_commands_leave_one_valid_document() {
         for step in 0..STEPS {
             let at = world.disturb();
             // Every second world begins with the form of release 0.1.0.
-            world.sites[at].data.keeps_earlier_json = seed % 2 == 1 && step < STEPS / 2;
+            if seed % 2 == 1 && step < STEPS / 2 && step % 3 == 0 {
+                unpack(&mut world, at);
+            }
             let commands = if world.random.u8(..12) == 0 {
                 RARE_COMMANDS
             } else {

@@ -3,9 +3,12 @@
 //! Each write leaves a mark of its own in the document. A mark must stay in its record until a client that sees it
 //! removes it, unless the journal of conflicts lists its write.
 
+use crate::unpacked_json;
 use crate::world::{SITES, World};
 use serde_json::{Value as Json, json};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_execute::Env;
+use tandem_merge::Draft;
 use tandem_proto::value::Value;
 use tandem_support::tier::seeds;
 
@@ -100,9 +103,16 @@ impl Trial {
             expected: BTreeMap::new(),
             steps: BTreeMap::new(),
         };
-        trial.world.sites[0].data.keeps_earlier_json = start == Start::Earlier;
-        trial.save_document(0);
-        trial.world.sites[0].data.keeps_earlier_json = false;
+        match start {
+            Start::Packed => trial.save_document(0),
+            Start::Earlier => {
+                let document = json!({"list": trial.new_array()});
+                let store =
+                    |draft: &mut Draft<'_>, _: &mut Env<'_>| unpacked_json::store(draft, &document);
+                trial.world.write(0, "an unpacked document", store);
+                trial.note_record(0);
+            }
+        }
         trial.world.converge();
         trial
     }
@@ -121,6 +131,10 @@ impl Trial {
             "{reply:?}{}",
             self.story()
         );
+        self.note_record(at);
+    }
+
+    fn note_record(&mut self, at: usize) {
         let record = self.world.sites[at].log.last().expect("a record");
         self.steps
             .insert((record.origin.incarnation, record.sequence), self.step);

@@ -19,7 +19,7 @@ pub(super) fn plan(round: &Round) -> Vec<Order> {
 }
 
 /// Makes the replica that `TRANSFER` or `COPY` has named the master of a member.
-pub(crate) fn promote(round: &Round, id: ServerId) -> Vec<Order> {
+pub(super) fn promote(round: &Round, id: ServerId) -> Vec<Order> {
     let Some((member, status)) = round.members.get(&id) else {
         return Vec::new();
     };

@@ -290,7 +290,7 @@ fn a_copy_is_continued_from_any_step() {
         round
             .copies
             .extend((server_id == 1).then_some((ServerId(2), found)));
-        let orders = promote(&round, ServerId(2)).into_iter();
+        let orders = super::masters::promote(&round, ServerId(2)).into_iter();
         let orders: Vec<String> = orders.map(|order| line(&order)).collect();
         (orders.join("; "), round.completed(&[]).len())
     };

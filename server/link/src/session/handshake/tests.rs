@@ -1,6 +1,6 @@
 use super::*;
-use crate::earlier::Version;
 use crate::message::{FullMode, WelcomeDatabase};
+use crate::version::Version;
 use std::sync::LazyLock;
 use tandem_merge::{History, Origin, OriginIndex, Origins, Row, VersionVector};
 
@@ -51,13 +51,13 @@ fn code(hello: &Hello, local: &Local<'_>) -> Option<RefuseCode> {
 #[test]
 fn this_and_the_former_release_are_understood_and_no_other() {
     let with = |format| Hello {
-        version: Version::latest_in(format),
+        version: Version(format),
         ..hello(LinkKind::Peer)
     };
-    for spoken in [Version::PROOFS.format(), FORMAT] {
+    for spoken in [4, 5] {
         assert_eq!(code(&with(spoken), &local()), None, "{spoken}");
     }
-    for other in [1, FORMAT + 1] {
+    for other in [3, 6] {
         assert_eq!(code(&with(other), &local()), Some(RefuseCode::Format));
     }
 }

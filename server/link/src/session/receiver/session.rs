@@ -8,7 +8,6 @@ use super::incoming::{Incoming, Resync, Switched};
 use super::reason::Reason;
 use super::voting::{self, Voting};
 use crate::clock::Now;
-use crate::earlier::Version;
 use crate::message::{
     FullMode, Hello, Lead, Message, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
 };
@@ -101,8 +100,7 @@ impl ReceiverSession {
         (hello, welcome): (&Hello, &Welcome),
         now: Now,
     ) -> Result<Self, ReceiveError> {
-        let has_reservation =
-            hello.kind != LinkKind::Handover && hello.version >= Version::RESERVATIONS;
+        let has_reservation = hello.kind != LinkKind::Handover;
         let quorum = &endpoint.quorum;
         let mut tenure = quorum.tenure();
         let mut voting = None;

@@ -5,7 +5,7 @@
 //! full resync   Waiting ─ has its permit ─▶ Scan ─ all sent ─▶ Log (unfiltered) ─ switched ─▶ Stream
 //! ```
 //!
-//! A receiver that resumes is first asked for its bookmark, and also gets the log during the scan.
+//! A receiver is first asked for its bookmark, and also gets the log during the scan.
 
 use super::receiver::Receiver;
 use super::scanning::Scanning;
@@ -221,10 +221,6 @@ impl Feed {
         self.audience == Audience::Follower && !place.is_written() && !place.is_absent()
     }
 
-    fn owes_query(&self, receiver: &Receiver) -> bool {
-        receiver.resumes && !self.has_queried
-    }
-
     fn can_send_log(&self, receiver: &Receiver) -> bool {
         self.reader.lsn() < self.limit()
             && receiver.progress(self.database.number, |it| it.window.is_open()) == Some(true)
@@ -235,14 +231,14 @@ impl Feed {
         let number = self.database.number;
         let has_log = || self.can_send_log(receiver);
         match &self.stage {
-            Stage::Waiting(_) if self.owes_query(receiver) => true,
+            Stage::Waiting(_) if !self.has_queried => true,
             Stage::Waiting(_) => {
                 let has_bookmark = receiver.progress(number, |it| it.bookmark.is_some());
-                (!receiver.resumes || has_bookmark == Some(true))
+                has_bookmark == Some(true)
                     && endpoint.full_resyncs.is_free()
                     && (!self.needs_turn() || endpoint.voter_turn.is_free())
             }
-            Stage::Scan(scanning) => scanning.is_ready(receiver) || (receiver.resumes && has_log()),
+            Stage::Scan(scanning) => scanning.is_ready(receiver) || has_log(),
             Stage::Scanned(_) => {
                 self.audience != Audience::Outsider || self.database.committed() >= self.floor
             }
@@ -292,7 +288,7 @@ impl Feed {
         }
         let number = self.database.number;
         match &self.stage {
-            Stage::Waiting(_) if self.owes_query(receiver) => {
+            Stage::Waiting(_) if !self.has_queried => {
                 self.has_queried = true;
                 self.announce(receiver, out)?;
                 Message::FullQuery { database: number }.encode(out);
@@ -376,7 +372,7 @@ impl Feed {
         let is_due = matches!(&self.stage, Stage::Scan(it) if it.is_due(receiver));
         let mut is_log_sent = true;
         let before = out.len();
-        if !is_due && receiver.resumes && self.can_send_log(receiver) {
+        if !is_due && self.can_send_log(receiver) {
             let limit = self.limit();
             self.records(receiver, limit, out)?;
             is_log_sent = self.reader.lsn() >= limit;

@@ -3,7 +3,6 @@
 
 use super::progress::{DatabaseProgress, NEVER_ANNOUNCED, ProtocolViolation};
 use crate::clock::Now;
-use crate::earlier::Version;
 use crate::message::{Hello, Message, PREPARING, RECEIVING};
 use crate::quorum::{Holding, Vote, VoterReport};
 use crate::reservations::{Frontier, Owner};
@@ -46,8 +45,6 @@ pub struct Receiver {
     pub owner: Option<Owner>,
     /// See [`Hello::compares`].
     pub(super) compares: bool,
-    /// See [`Version::RESUMPTION`].
-    pub(super) resumes: bool,
     /// Whether it gets the steps of merges.
     pub(super) repeats_merges: bool,
     /// Number of records that were sent back to the origin that wrote them.
@@ -102,7 +99,6 @@ impl Receiver {
             own: hello.own,
             owner,
             compares: hello.compares,
-            resumes: hello.version >= Version::RESUMPTION,
             repeats_merges: repeats_merges(hello),
             echoes: AtomicU64::new(0),
             progress: Mutex::default(),

@@ -7,7 +7,6 @@ use super::pulse::Pulse;
 use super::receiver::Receiver;
 use super::settings::SourceSettings;
 use crate::clock::Now;
-use crate::earlier::Version;
 use crate::message::{FullMode, Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
 use crate::message::{InstanceIds, WelcomeDatabase};
 use crate::reservations::Owner;
@@ -143,9 +142,8 @@ impl SourceSession {
         if hello.kind == LinkKind::Replica {
             endpoint.replicas.add_link(hello);
         }
-        let is_early = hello.kind == LinkKind::Replica
-            && hello.version >= Version::QUORUM
-            && matches!(welcome.lead, Lead::Unknown | Lead::Member);
+        let is_early =
+            hello.kind == LinkKind::Replica && matches!(welcome.lead, Lead::Unknown | Lead::Member);
         if welcome
             .databases
             .iter()
@@ -361,8 +359,7 @@ impl SourceSession {
     pub fn pulse(&mut self, now: Now, out: &mut Vec<u8>) -> Result<Option<u64>, FeedError> {
         let quorum = &self.endpoint.quorum;
         let Some(pulse) = &mut self.pulse else {
-            let could_follow =
-                self.hello.version >= Version::QUORUM && self.hello.kind == LinkKind::Replica;
+            let could_follow = self.hello.kind == LinkKind::Replica;
             let is_over = could_follow && quorum.is_member() && quorum.leading().is_some();
             return if is_over {
                 Err(FeedError::TermOver)
@@ -445,7 +442,7 @@ impl SourceSession {
         };
         replica.set_ahead(!self.refused.is_empty() || !self.feeds.keys().all(is_within));
         let above = self.endpoint.chain.above();
-        if self.named.as_ref() != Some(&above) && self.hello.version >= Version::MERGE_STEPS {
+        if self.named.as_ref() != Some(&above) {
             self.named = Some(above.clone());
             Message::Chain(above).encode(out);
         }

@@ -8,14 +8,13 @@ use prometheus_client::encoding::{
 use prometheus_client::metrics::MetricType;
 use std::fmt::Result;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tandem_instance::earlier::metrics::deprecated_name;
 
 /// Writer for the response to one request.
 #[derive(Debug)]
 pub(super) struct Page<'e>(pub(super) DescriptorEncoder<'e>);
 
 impl Page<'_> {
-    /// Writes the samples of a metric under its name, and again under its deprecated name.
+    /// Writes the samples of a metric.
     fn write(
         &mut self,
         name: &str,
@@ -23,12 +22,7 @@ impl Page<'_> {
         kind: MetricType,
         samples: &dyn Fn(&mut MetricEncoder<'_>) -> Result,
     ) -> Result {
-        samples(&mut self.0.encode_descriptor(name, help, None, kind)?)?;
-        if let Some(deprecated) = deprecated_name(name) {
-            let help = format!("Deprecated name of {name}.");
-            samples(&mut self.0.encode_descriptor(deprecated, &help, None, kind)?)?;
-        }
-        Ok(())
+        samples(&mut self.0.encode_descriptor(name, help, None, kind)?)
     }
 
     pub(super) fn gauge(

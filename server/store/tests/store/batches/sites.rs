@@ -213,7 +213,7 @@ impl Writer {
                     continue;
                 }
                 1..4 => {
-                    database.append_mark(now, Mark::ModuleTypes).unwrap();
+                    database.append_mark(now, Mark::Level(4)).unwrap();
                     continue;
                 }
                 4..10 => {
