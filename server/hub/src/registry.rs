@@ -151,6 +151,7 @@ pub struct Registry {
     /// unknown may belong to a member that a rebuilt hub has not been given yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub removed: BTreeSet<ServerId>,
+    /// Tells release 0.3.0 that `leaving` and `removed` are complete.
     #[serde(default)]
     pub has_removals: True,
 }

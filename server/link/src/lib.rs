@@ -68,15 +68,14 @@ mod session;
 mod version;
 
 pub use session::{
-    backoff, endpoint, handshake, hearing, host, paused, receiver, reservation_table, source,
-    state, throttle, view, window,
+    endpoint, handshake, hearing, host, paused, receiver, reservation_table, source, state,
+    throttle, view, window,
 };
 
 pub use clock::Now;
 pub use message::{Ack, FullMode, Hello, HelloDatabase, Message, Refusal, RefuseCode, Welcome};
 pub use reservations::{DurableFrontier, Frontier, Owner, Reservation, Reservations};
 pub use rules::Rule;
-pub use session::backoff::Backoff;
 pub use session::chain::Chain;
 pub use session::endpoint::Endpoint;
 pub use session::handshake::{Decision, Local, Verdict};

@@ -1,7 +1,6 @@
 //! One link between a source and a receiver: the handshake, the two halves of the session, and the state that all
 //! links of a process share.
 
-pub mod backoff;
 pub mod endpoint;
 pub mod handshake;
 pub mod hearing;

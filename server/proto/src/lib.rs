@@ -8,6 +8,7 @@
 
 mod address;
 pub mod admin;
+mod backoff;
 pub mod command;
 pub mod conflict;
 pub mod error;
@@ -26,6 +27,7 @@ pub mod value;
 pub mod words;
 
 pub use address::{Address, Contact, Contacts, Side, is_host, parse_host};
+pub use backoff::Backoff;
 pub use command::{CommandId, CommandSpec, Flags, Group};
 pub use error::ProtocolError;
 pub use ids::{Epoch, InstanceId, ServerId, ShardId, StoredDatabase};

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use tandem_link::message::{FRAME_BYTES_MAX, RangeAnswer, RangeRequest};
 use tandem_link::{Message, Refusal, RefuseCode, Throttle};
+use tandem_proto::Backoff;
 use tandem_store::Database;
 use tandem_store::repair::{LostRange, RepairError, RepairStep};
 use tokio::task::{block_in_place, yield_now};
@@ -23,8 +24,7 @@ use tandem_instance::identity::Target;
 use tandem_instance::socket::Socket;
 
 /// Interval at which damage is looked for. It doubles while the repair fails.
-const PAUSE_MIN: Duration = Duration::from_millis(250);
-const PAUSE_MAX: Duration = Duration::from_secs(4);
+const PAUSE: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(4));
 /// Time for which a repair holds back a refill. A refill transfers less if the lost range is wide.
 const REPAIR_WAIT: Duration = Duration::from_mins(1);
 /// The same after no instance has supplied a range.
@@ -46,7 +46,8 @@ enum Obstacle {
 
 /// Repairs the damage that is found, until the task is dropped.
 pub(crate) async fn supervise(shared: Arc<Shared>) {
-    let mut pause = PAUSE_MIN;
+    let mut backoff = PAUSE;
+    let mut pause = backoff.fail();
     loop {
         sleep(pause).await;
         let begun = Instant::now();
@@ -68,9 +69,10 @@ pub(crate) async fn supervise(shared: Arc<Shared>) {
                     "a damaged range cannot be repaired now"
                 );
             }
-            pause = PAUSE_MAX.min(pause * 2).max(begun.elapsed());
+            pause = backoff.fail().max(begun.elapsed());
         } else {
-            pause = PAUSE_MIN;
+            backoff.reset();
+            pause = backoff.fail();
         }
         shared.repair.set_obstacle(reason);
         if shared.instance.damage().is_none() {

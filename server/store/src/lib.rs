@@ -19,6 +19,7 @@ mod earlier;
 pub mod error;
 mod flags;
 pub mod hash;
+mod hidden;
 pub mod hold;
 mod interests;
 mod key_history;

@@ -74,13 +74,13 @@ pub(crate) use time_index::{IndexEdits, IndexKey, IndexRow, read_due};
 
 use crate::counts::CountsAhead;
 use crate::disk::{Disk, RealDisk, Space};
+use crate::hidden::Builder;
 use crate::readers::Readers;
 use compaction::Scheduler;
 use files::Files;
 use health::Health;
 use list::List;
 use lsm_tree::Slice;
-use lsm_tree::table::filter::standard_bloom::Builder;
 use row_key::HASH_BYTES;
 use rows::{Purpose, Rows};
 use std::collections::BTreeSet;

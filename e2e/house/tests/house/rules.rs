@@ -209,6 +209,7 @@ const PURE: &[&str] = &[
 
 /// Crates from elsewhere that pure ones may use: none of them knows a clock, a socket or a file.
 const PURE_MAY_USE: &[&str] = &[
+    "bitflags",
     "crc32c",
     "hashbrown",
     "hmac",

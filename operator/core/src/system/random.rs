@@ -1,7 +1,8 @@
 //! Random strings from the operating system's generator.
 
-use std::fmt::Write as _;
 use std::io;
+
+use data_encoding::HEXLOWER;
 
 /// Entropy of a generated password.
 pub const PASSWORD_BYTES: usize = 24;
@@ -15,9 +16,5 @@ pub fn random_password() -> io::Result<String> {
 pub fn random_hex(bytes: usize) -> io::Result<String> {
     let mut random = vec![0_u8; bytes];
     getrandom::fill(&mut random).map_err(|error| io::Error::other(error.to_string()))?;
-    let mut text = String::with_capacity(2 * bytes);
-    for byte in random {
-        let _ = write!(text, "{byte:02x}");
-    }
-    Ok(text)
+    Ok(HEXLOWER.encode(&random))
 }

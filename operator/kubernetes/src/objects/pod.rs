@@ -4,8 +4,8 @@
 //! finds the existing ones up to date, and restarts none.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
+use data_encoding::HEXLOWER;
 use k8s_openapi::api::core::v1::{
     Affinity, ConfigMapVolumeSource, Container, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction,
     Lifecycle, LifecycleHandler, PersistentVolumeClaimVolumeSource, Pod, PodAffinityTerm,
@@ -128,11 +128,7 @@ fn is_nothing(value: &Value) -> bool {
 /// Hashes the canonical JSON: sorted keys, no whitespace.
 pub(crate) fn hash(value: &Value) -> String {
     let digest = Sha256::digest(value.to_string().as_bytes());
-    let mut text = String::with_capacity(HEX_DIGITS);
-    for byte in digest.iter().take(HEX_DIGITS / 2) {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
+    HEXLOWER.encode(&digest[..HEX_DIGITS / 2])
 }
 
 /// Returns the metadata of a pod that changes without a replacement.

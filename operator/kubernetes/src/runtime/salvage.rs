@@ -27,6 +27,7 @@ use tandem_plan::fleet::{GroupKind, GroupSpec};
 use tandem_plan::outcome::DesiredInstance;
 use tandem_plan::salvage::{BEGINS_WITHIN_MS, Progress, Recipients, blocked_by_move, progress};
 use tandem_plan::{Address, Claim};
+use tandem_proto::Backoff;
 use tandem_proto::status::InstanceStatus;
 use tokio::time::{sleep, timeout};
 
@@ -54,9 +55,8 @@ const ROUND_TIMEOUT: Duration = Duration::from_mins(2);
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time without a transfer after which an attempt ends. It includes scheduling and recovery.
 const IDLE_TIMEOUT: Duration = Duration::from_mins(15);
-/// Pause after the first failed attempt. It doubles with each further one.
-const BACKOFF_MIN: Duration = Duration::from_mins(1);
-const BACKOFF_MAX: Duration = Duration::from_hours(24);
+/// Pause after a failed attempt.
+const BACKOFF: Backoff = Backoff::new(Duration::from_mins(1), Duration::from_hours(24));
 
 /// The task that merges the unmerged volumes of one resource.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ struct VolumeNotes {
     /// Whether only its node can mount the volume, once that is known.
     is_pinned: Option<bool>,
     failed_at: Option<Instant>,
-    backoff: Duration,
+    earlier_failures: u32,
     /// Whether only a forced merge is possible.
     is_refused: bool,
 }
@@ -172,7 +172,7 @@ impl Salvager {
             || volume.metadata.deletion_timestamp.is_some()
             || notes
                 .failed_at
-                .is_some_and(|at| at.elapsed() < notes.backoff)
+                .is_some_and(|at| at.elapsed() < BACKOFF.after(notes.earlier_failures))
         {
             return None;
         }
@@ -335,7 +335,7 @@ impl Salvager {
         let name = salvage.volume.name_any();
         let notes = self.volumes.entry(name.clone()).or_default();
         notes.failed_at = Some(Instant::now());
-        notes.backoff = BACKOFF_MAX;
+        notes.earlier_failures = u32::MAX;
         notes.is_refused = true;
         let message = format!(
             "the last writes of {name} are kept, but not merged: {why}. `kubectl annotate pvc {name} \
@@ -349,9 +349,10 @@ impl Salvager {
     fn postpone(&mut self, salvage: &Salvage<'_>, why: &str) {
         let name = salvage.volume.name_any();
         let notes = self.volumes.entry(name.clone()).or_default();
-        notes.failed_at = Some(Instant::now());
-        notes.backoff = (notes.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-        let minutes = notes.backoff.as_secs() / 60;
+        if notes.failed_at.replace(Instant::now()).is_some() {
+            notes.earlier_failures = notes.earlier_failures.saturating_add(1);
+        }
+        let minutes = BACKOFF.after(notes.earlier_failures).as_secs() / 60;
         let message = format!(
             "the last writes of {name} are not merged: {why}. The next attempt is in {minutes} min; `kubectl tandem \
              delete-volume` gives them up"

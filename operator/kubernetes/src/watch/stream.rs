@@ -13,6 +13,7 @@ use kube::runtime::watcher::{self, Config, Event, watcher};
 use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 use tandem_operator_core::error::chain;
+use tandem_proto::Backoff;
 
 use super::decoded::Decoded;
 
@@ -20,9 +21,8 @@ use super::decoded::Decoded;
 const LISTED_AT_ONCE: u32 = 50;
 /// The API server ends each watch after this time. The client replaces one that is silent for 5 s more.
 const WATCH_SECONDS: u32 = 20;
-/// Delay after the first error of a series. It doubles with each further one.
-const BACKOFF_MIN: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(8);
+/// Delay after the errors of a series.
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(250), Duration::from_secs(8));
 /// Errors that are closer together than this form a series.
 const SERIES: Duration = Duration::from_secs(40);
 /// Number of errors in a series after which the watch restarts with a list. Unlike a resumed watch, a list proves
@@ -77,7 +77,7 @@ where
             if before.is_none_or(|before| before.elapsed() > SERIES) {
                 self.errors = 0;
             }
-            self.delay = Some(BACKOFF_MAX.min(BACKOFF_MIN * (1 << self.errors.min(8))));
+            self.delay = Some(BACKOFF.after(self.errors));
             self.errors = self.errors.saturating_add(1);
             if self.errors.is_power_of_two() {
                 let (objects, errors) = (self.api.resource_url(), self.errors);

@@ -5,6 +5,7 @@ use std::fmt;
 use std::time::{Duration, Instant};
 
 use tandem_plan::{Obstacle, ObstacleKind};
+use tandem_proto::Backoff;
 
 use crate::error::{Error, sentence};
 
@@ -99,11 +100,11 @@ impl Failures {
     /// Returns the end of the backoff for a target, if any.
     pub fn backoff_until(&self, target: &Target, now: Instant) -> Option<Instant> {
         let latest = self.latest.get(target)?;
-        let times = match latest.failures {
-            0 => latest.count.saturating_sub(WITHOUT_BACKOFF),
-            failures => 1 << (failures - 1).min(16),
+        let pause = match latest.failures {
+            0 => BACKOFF_MIN * latest.count.saturating_sub(WITHOUT_BACKOFF),
+            failures => Backoff::new(BACKOFF_MIN, target.backoff_max()).after(failures - 1),
         };
-        let until = latest.at + (BACKOFF_MIN * times).min(target.backoff_max());
+        let until = latest.at + pause.min(target.backoff_max());
         (until > now).then_some(until)
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 
 const CLUSTER: &str = "cluster";
@@ -16,12 +17,12 @@ pub struct SharedKey(pub(super) String);
 impl SharedKey {
     /// Creates a key from random bytes.
     pub fn new(random: [u8; 32]) -> Self {
-        Self(hex(&random))
+        Self(HEXLOWER.encode(&random))
     }
 
     /// Returns the fingerprint that servers report.
     pub fn id(&self) -> String {
-        hex(&Sha256::digest(&self.0)[..8])
+        HEXLOWER.encode(&Sha256::digest(&self.0)[..8])
     }
 }
 
@@ -29,13 +30,6 @@ impl fmt::Debug for SharedKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "SharedKey({})", self.id())
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits
-        .filter_map(|digit| char::from_digit(digit.into(), 16))
-        .collect()
 }
 
 /// One cluster's half of an invitation.

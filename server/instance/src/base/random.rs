@@ -1,7 +1,7 @@
 //! Random numbers from the kernel.
 
 use super::machine::wall_ms;
-use std::fmt::Write as _;
+use data_encoding::HEXLOWER;
 
 /// Returns 64 random bits.
 pub fn random_u64() -> u64 {
@@ -15,11 +15,8 @@ pub fn random_u64() -> u64 {
 
 /// Returns this many random hex digits.
 pub fn random_hex(digits: usize) -> String {
-    let mut text = String::new();
-    while text.len() < digits {
-        // Writing to a String cannot fail.
-        let _ = write!(text, "{:016x}", random_u64());
-    }
+    let words = std::iter::repeat_with(random_u64).take(digits.div_ceil(16));
+    let mut text = HEXLOWER.encode(&Vec::from_iter(words.flat_map(u64::to_le_bytes)));
     text.truncate(digits);
     text
 }

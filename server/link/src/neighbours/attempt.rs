@@ -1,8 +1,9 @@
 //! Paces the calls to one address.
 
-/// Bounds of the pause after a failure, which doubles each time.
-const FAILED_PAUSE_MS_MIN: u64 = 100;
-const FAILED_PAUSE_MS_MAX: u64 = 2_000;
+use std::time::Duration;
+use tandem_proto::Backoff;
+
+const FAILED_PAUSE: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(2));
 /// Pause after an answer. Only a link that is down repeats such a call, and changes are announced anyway.
 const ANSWERED_PAUSE_MS: u64 = 1_000;
 /// Time without an answer after which other addresses are tried as well.
@@ -15,7 +16,7 @@ pub(super) struct Attempt {
     next_ms: u64,
     /// Whether the next call skips its pause.
     is_urgent: bool,
-    failed_pause_ms: u64,
+    failures: u32,
     /// Whether an instance of the data set has answered the last call.
     pub(super) is_answered: bool,
 }
@@ -35,12 +36,11 @@ impl Attempt {
         self.running_since_ms = None;
         self.is_answered = is_answered;
         if is_answered {
-            self.failed_pause_ms = 0;
+            self.failures = 0;
             self.next_ms = now_ms + ANSWERED_PAUSE_MS;
         } else {
-            self.failed_pause_ms =
-                (2 * self.failed_pause_ms).clamp(FAILED_PAUSE_MS_MIN, FAILED_PAUSE_MS_MAX);
-            self.next_ms = now_ms + self.failed_pause_ms;
+            self.next_ms = now_ms + FAILED_PAUSE.after(self.failures).as_millis() as u64;
+            self.failures = self.failures.saturating_add(1);
         }
     }
 

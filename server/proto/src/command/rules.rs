@@ -61,64 +61,52 @@ impl Exposure {
     }
 }
 
-/// A set of exceptions to the way in which a server admits ordinary commands.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rules(u32);
+bitflags::bitflags! {
+    /// A set of exceptions to the way in which a server admits ordinary commands.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+    pub struct Rules: u32 {
+        /// No exception.
+        const NONE = 0;
 
-impl Rules {
-    /// No exception.
-    pub const NONE: Self = Self(0);
+        /// Runs while a script is busy, because it stops the script or needs no data.
+        const WHILE_BUSY = 1;
+        /// Runs for a client that has subscriptions in RESP2, which cannot distinguish replies from messages.
+        const WHILE_SUBSCRIBED = 1 << 1;
+        /// Runs during `CLIENT PAUSE ALL`, as administrative commands do.
+        const WHILE_PAUSED = 1 << 2;
+        /// Sent by client libraries on connecting or leaving, so it runs in a place that is reserved for administrators.
+        const HANDSHAKE = 1 << 3;
+        /// Sent by health checks, so it counts as administrative in such a place.
+        const PROBE = 1 << 4;
+        /// Sent by the operator, which must not wait for the majority of a primary that it may have to replace.
+        const URGENT = 1 << 5;
 
-    /// Runs while a script is busy, because it stops the script or needs no data.
-    pub const WHILE_BUSY: Self = Self(1);
-    /// Runs for a client that has subscriptions in RESP2, which cannot distinguish replies from messages.
-    pub const WHILE_SUBSCRIBED: Self = Self(1 << 1);
-    /// Runs during `CLIENT PAUSE ALL`, as administrative commands do.
-    pub const WHILE_PAUSED: Self = Self(1 << 2);
-    /// Sent by client libraries on connecting or leaving, so it runs in a place that is reserved for administrators.
-    pub const HANDSHAKE: Self = Self(1 << 3);
-    /// Sent by health checks, so it counts as administrative in such a place.
-    pub const PROBE: Self = Self(1 << 4);
-    /// Sent by the operator, which must not wait for the majority of a primary that it may have to replace.
-    pub const URGENT: Self = Self(1 << 5);
+        /// Runs a script or function.
+        const RUNS_SCRIPT = 1 << 6;
+        /// Sends a message. Pauses and read-only scripts treat that as a write.
+        const PUBLISHES = 1 << 7;
+        /// Can write in Redis, and so waits during a pause of writes.
+        const WRITES_IN_REDIS = 1 << 8;
+        /// May leave the selected database alone, and write to another one.
+        const WRITES_ELSEWHERE = 1 << 9;
+        /// Writes to the stored users.
+        const CHANGES_USERS = 1 << 10;
+        /// Writes to the stored libraries of functions.
+        const CHANGES_FUNCTIONS = 1 << 11;
+        /// Can change the role. Sentinel sends these commands in transactions.
+        const CHANGES_ROLE = 1 << 12;
+        /// Reads all keys of a slot, under locks of its own.
+        const READS_SLOT = 1 << 13;
+        /// Only inspects its keys, so a cache does not count them as used.
+        const INSPECTS = 1 << 14;
+        /// Names no key, but is redirected once a cluster has taken over the keys.
+        const FOLLOWS_KEYS = 1 << 15;
 
-    /// Runs a script or function.
-    pub const RUNS_SCRIPT: Self = Self(1 << 6);
-    /// Sends a message. Pauses and read-only scripts treat that as a write.
-    pub const PUBLISHES: Self = Self(1 << 7);
-    /// Can write in Redis, and so waits during a pause of writes.
-    pub const WRITES_IN_REDIS: Self = Self(1 << 8);
-    /// May leave the selected database alone, and write to another one.
-    pub const WRITES_ELSEWHERE: Self = Self(1 << 9);
-    /// Writes to the stored users.
-    pub const CHANGES_USERS: Self = Self(1 << 10);
-    /// Writes to the stored libraries of functions.
-    pub const CHANGES_FUNCTIONS: Self = Self(1 << 11);
-    /// Can change the role. Sentinel sends these commands in transactions.
-    pub const CHANGES_ROLE: Self = Self(1 << 12);
-    /// Reads all keys of a slot, under locks of its own.
-    pub const READS_SLOT: Self = Self(1 << 13);
-    /// Only inspects its keys, so a cache does not count them as used.
-    pub const INSPECTS: Self = Self(1 << 14);
-    /// Names no key, but is redirected once a cluster has taken over the keys.
-    pub const FOLLOWS_KEYS: Self = Self(1 << 15);
-
-    /// A subcommand that scripts may not call, although they may call its command.
-    pub const NOT_IN_SCRIPT: Self = Self(1 << 16);
-    /// In quorum mode, refused in transactions and scripts, because it has to wait for a majority between two writes.
-    pub const ALONE_IN_QUORUM: Self = Self(1 << 17);
-    /// Refused by a shard, at least with some arguments.
-    pub const LIMITED_IN_SHARD: Self = Self(1 << 18);
-
-    /// Returns the union of both sets.
-    #[must_use]
-    pub(super) const fn union(self, other: Self) -> Self {
-        Self(self.0 | other.0)
-    }
-
-    /// Whether it contains all rules of `other`.
-    #[inline]
-    pub const fn contains(self, other: Self) -> bool {
-        self.0 & other.0 == other.0
+        /// A subcommand that scripts may not call, although they may call its command.
+        const NOT_IN_SCRIPT = 1 << 16;
+        /// In quorum mode, refused in transactions and scripts, because it has to wait for a majority between two writes.
+        const ALONE_IN_QUORUM = 1 << 17;
+        /// Refused by a shard, at least with some arguments.
+        const LIMITED_IN_SHARD = 1 << 18;
     }
 }

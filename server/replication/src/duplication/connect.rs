@@ -5,6 +5,7 @@ use super::gateway::{Gateway, Plan};
 use super::tunnel::{Line, OPEN_TIMEOUT};
 use super::{control, data, forward, tls, tunnel};
 use crate::source::accept::UNAUTHENTICATED_LIMITS;
+use crate::state::shared::REDIAL;
 use anyhow::{Context as _, Result, anyhow, bail};
 use rustls::server::Acceptor;
 use serde::{Deserialize, Serialize};
@@ -13,7 +14,6 @@ use std::time::{Duration, Instant};
 use tandem_instance::base::random::random_u64;
 use tandem_instance::base::tasks::{Tasks, boxed};
 use tandem_instance::base::unauthenticated::{ConnectionLimiter, Permit};
-use tandem_link::Backoff;
 use tandem_link::duplication::{Flow, Key};
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 use tandem_proto::{Address, StoredDatabase};
@@ -83,14 +83,14 @@ impl Ends {
 
 /// Repeats an attempt forever.
 pub(super) async fn repeat<F: Future<Output = ()>>(attempt: impl Fn() -> F) {
-    let mut backoff = Backoff::default();
+    let mut backoff = REDIAL;
     loop {
         let begun = Instant::now();
         attempt().await;
         if begun.elapsed() > RETRY_DELAY {
             backoff.reset();
         }
-        sleep(Duration::from_millis(backoff.next_ms(random_u64())).min(RETRY_DELAY)).await;
+        sleep(backoff.fail_with_jitter(random_u64()).min(RETRY_DELAY)).await;
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::receive;
 use super::receive::LinkEnd;
-use crate::state::shared::Shared;
+use crate::state::shared::{REDIAL, Shared};
 use crate::state::upstream::{LinkSpec, Upstream};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -12,7 +12,6 @@ use tandem_instance::base::machine::now;
 use tandem_instance::base::random::random_u64;
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::identity::{Peer, StoredRole};
-use tandem_link::Backoff;
 use tandem_proto::ServerId;
 use tandem_proto::status::{LinkKind, LinkState};
 
@@ -113,7 +112,7 @@ pub(crate) fn begin(upstream: &Arc<Upstream>, shared: &Arc<Shared>) {
 }
 
 async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64) {
-    let mut backoff = Backoff::default();
+    let mut backoff = REDIAL;
     loop {
         while shared.instance.work(Task::Dial).begin().is_none() {
             tokio::time::sleep(HELD_WAIT).await;
@@ -140,12 +139,13 @@ async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64)
         upstream.tell(state, &reason);
         upstream.show(state, &reason);
         let wait = match state {
-            LinkState::LostPlace | LinkState::Refused => REFUSED_WAIT.min(Duration::from_millis(
-                backoff.next_ms(random_u64()).max(200),
-            )),
+            LinkState::LostPlace | LinkState::Refused => backoff
+                .fail_with_jitter(random_u64())
+                .max(Duration::from_millis(200))
+                .min(REFUSED_WAIT),
             // The next attempt shows whether the source has ended, which a failover waits for.
             _ if was_steady => Duration::ZERO,
-            _ => Duration::from_millis(backoff.next_ms(random_u64())),
+            _ => backoff.fail_with_jitter(random_u64()),
         };
         let retry_wanted = Arc::clone(&upstream.retry_wanted);
         drop(upstream);

@@ -1,7 +1,7 @@
 //! Handover: fetches records that only other instances of the local group have.
 
 use super::receive;
-use crate::state::shared::Shared;
+use crate::state::shared::{REDIAL, Shared};
 use crate::state::upstream::{LinkSpec, Upstream};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -9,7 +9,6 @@ use std::time::Duration;
 use tandem_instance::base::random::random_u64;
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::identity::Target;
-use tandem_link::Backoff;
 use tandem_proto::InstanceId;
 use tandem_proto::status::{LinkKind, LinkState};
 use tokio::time::{Instant, sleep, timeout_at};
@@ -54,7 +53,7 @@ async fn pull(
         run: 0,
     };
     let upstream = Upstream::new(wanted, None);
-    let mut backoff = Backoff::default();
+    let mut backoff = REDIAL;
     let tries = async {
         let mut refusals = 0;
         loop {
@@ -70,7 +69,7 @@ async fn pull(
             if refusals >= refusals_max {
                 return Err(ended.reason);
             }
-            sleep(Duration::from_millis(backoff.next_ms(random_u64()))).await;
+            sleep(backoff.fail_with_jitter(random_u64())).await;
         }
     };
     let outcome = timeout_at(deadline, tries).await.unwrap_or_else(|_| {

@@ -17,13 +17,12 @@ use tandem_instance::identity::Target;
 use tandem_link::paused::PausedResyncs;
 use tandem_link::receiver::request_refills;
 use tandem_link::{Hello, Verdict, Welcome};
+use tandem_proto::Backoff;
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 
-/// Pause after the first attempt. It doubles with each further one.
-const PAUSE_MIN: Duration = Duration::from_secs(2);
-/// Longest pause after an attempt that transferred nothing.
-const PAUSE_MAX: Duration = Duration::from_secs(16);
+/// Pause after an attempt that transferred nothing.
+const PAUSE: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(16));
 /// Time for which a master with replicas waits for a switchover, which is faster if one of them is intact.
 const SWITCHOVER_WAIT: Duration = Duration::from_secs(15);
 
@@ -48,7 +47,7 @@ pub(crate) struct Refill {
     cut_begun_ms: Option<u64>,
     /// Earliest time of the next attempt; `None` while no damage is known.
     due_at: Option<Instant>,
-    pause: Duration,
+    pause: Backoff,
     /// Describes the outcome of the latest attempt.
     progress: Option<String>,
 }
@@ -61,7 +60,7 @@ impl Refill {
             attempt: Attempt::None,
             cut_begun_ms: None,
             due_at: None,
-            pause: PAUSE_MIN,
+            pause: PAUSE,
             progress: None,
         }
     }
@@ -111,8 +110,7 @@ impl Refill {
             return;
         }
         self.attempt = Attempt::Asked(request_refills(&instance.store, hello));
-        self.due_at = self.due_at.max(Some(Instant::now() + self.pause));
-        self.pause = PAUSE_MAX.min(self.pause * 2);
+        self.due_at = self.due_at.max(Some(Instant::now() + self.pause.fail()));
     }
 
     /// Notes the answer of the source.

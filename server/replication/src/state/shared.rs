@@ -37,10 +37,13 @@ use tandem_link::source::Receiver;
 use tandem_link::source::{BatchSizes, SourceSettings};
 use tandem_lock::{Mutex, order};
 use tandem_merge::Origin;
-use tandem_proto::StoredDatabase;
 use tandem_proto::status::{InstanceStatus, LinkKind};
+use tandem_proto::{Backoff, StoredDatabase};
 use tandem_store::{Lsn, StoreError};
 use tokio::sync::Notify;
+
+/// The pause between attempts to connect.
+pub(crate) const REDIAL: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
 
 /// Returns the status of this instance, for the others that call it.
 pub type Describe = Box<dyn Fn() -> Option<InstanceStatus> + Send + Sync>;

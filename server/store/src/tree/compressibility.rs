@@ -5,8 +5,7 @@
 
 use std::io;
 
-use lsm_tree::table::Block;
-use lsm_tree::table::block::BlockType;
+use crate::hidden::{Block, BlockType};
 use lsm_tree::{CompressionType, Result};
 
 /// Size of a sample, which is that of a block.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use lsm_tree::table::filter::standard_bloom::Builder;
+use crate::hidden::Builder;
 use tandem_merge::PageId;
 
 use super::piece::{Piece, successor};

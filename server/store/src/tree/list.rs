@@ -16,7 +16,7 @@ use std::io::{self, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use lsm_tree::checksum::ChecksummedWriter;
+use crate::hidden::ChecksummedWriter;
 use lsm_tree::{Checksum, Slice, TableId};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 

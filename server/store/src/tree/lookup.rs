@@ -1,7 +1,7 @@
 //! The lookup of a row that a command or a record is about to need. It only fills the tree's caches.
 
+use crate::hidden::Builder;
 use lsm_tree::TableId;
-use lsm_tree::table::filter::standard_bloom::Builder;
 
 use super::Tree;
 use super::guide::{Arrived, Obstacle};

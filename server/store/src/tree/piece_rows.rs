@@ -5,8 +5,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
-use lsm_tree::table::Block;
-use lsm_tree::table::block::BlockType;
+use crate::hidden::{Block, BlockType};
 use lsm_tree::{InternalValue, Result, Slice};
 
 use super::guide::{Guide, rows_of};

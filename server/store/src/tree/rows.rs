@@ -6,9 +6,9 @@ use super::memory::MemoryTree;
 use super::newest_rows::NewestRows;
 use super::read_around::read_around;
 use super::row_key::{RowKey, is_stub};
+use crate::hidden::Builder;
 use crate::readers::Readers;
 use lsm_tree::Slice;
-use lsm_tree::table::filter::standard_bloom::Builder;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

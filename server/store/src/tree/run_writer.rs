@@ -5,8 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 
-use lsm_tree::config::BloomConstructionPolicy;
-use lsm_tree::table::writer::Writer;
+use crate::hidden::{BloomConstructionPolicy, Writer};
 use lsm_tree::{CompressionType, InternalValue, Result, Slice};
 use rustix::io::Errno;
 

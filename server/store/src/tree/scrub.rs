@@ -11,7 +11,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 
-use lsm_tree::checksum::ChecksummedWriter;
+use crate::hidden::ChecksummedWriter;
 use lsm_tree::{Table, TableId};
 use serde::{Deserialize, Serialize};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
-use lsm_tree::table::filter::standard_bloom::Builder;
+use crate::hidden::Builder;
 use lsm_tree::{InternalValue, Slice, TableId};
 use smallvec::SmallVec;
 

@@ -1,33 +1,20 @@
-//! The CRC-64 of Redis' `crc64.c`: Jones polynomial, reflected, initial value 0.
+//! The CRC-64 of Redis' dumps.
 
-const TABLE: [u64; 256] = table();
+use crc::{CRC_64_REDIS, Crc, Table};
 
-const fn table() -> [u64; 256] {
-    /// The polynomial in reflected bit order.
-    const POLYNOMIAL: u64 = 0x95ac_9329_ac4b_c9b5;
-    let mut table = [0; 256];
-    let mut byte = 0;
-    while byte < 256 {
-        let (mut rest, mut bit) = (byte as u64, 0);
-        while bit < 8 {
-            rest = (rest >> 1) ^ (POLYNOMIAL * (rest & 1));
-            bit += 1;
-        }
-        table[byte] = rest;
-        byte += 1;
-    }
-    table
-}
+static CRC: Crc<u64, Table<16>> = Crc::<u64, Table<16>>::new(&CRC_64_REDIS);
 
 /// Continues a checksum over more bytes.
 pub(crate) fn crc64(sum: u64, bytes: &[u8]) -> u64 {
-    bytes.iter().fold(sum, |sum, byte| {
-        TABLE[usize::from(sum as u8 ^ byte)] ^ (sum >> 8)
-    })
+    // The algorithm reflects its result, but not its initial value.
+    let mut digest = CRC.digest_with_initial(sum.reverse_bits());
+    digest.update(bytes);
+    digest.finalize()
 }
 
 #[test]
 fn the_checksum_is_that_of_redis() {
     assert_eq!(crc64(0, b"123456789"), 0xe9c6_d914_c4b8_d9ca);
+    assert_eq!(crc64(crc64(0, b"1234"), b"56789"), crc64(0, b"123456789"));
     assert_eq!(crc64(0, b""), 0);
 }

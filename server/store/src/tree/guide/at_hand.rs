@@ -9,8 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use lsm_tree::table::filter::standard_bloom::Builder;
-use lsm_tree::table::{Block, BlockHandle, DataBlock, IndexBlock};
+use crate::hidden::{Block, BlockHandle, Builder, DataBlock, IndexBlock};
 use lsm_tree::{Cache, CompressionType, GlobalTableId, InternalValue, SeqNo, TableId};
 use rustix::fs::{Advice, AtFlags, StatxFlags, fadvise, statx};
 use rustix::io::{ReadWriteFlags, preadv2};

@@ -8,8 +8,7 @@ use std::num::NonZeroU64;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
-use lsm_tree::table::filter::standard_bloom::StandardBloomFilterReader;
-use lsm_tree::table::{Block, BlockHandle, KeyedBlockHandle};
+use crate::hidden::{Block, BlockHandle, KeyedBlockHandle, StandardBloomFilterReader};
 use lsm_tree::{CompressionType, Result};
 use rustix::fs::{Advice, fadvise};
 

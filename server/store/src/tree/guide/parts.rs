@@ -8,8 +8,7 @@ use std::fs::File;
 use std::num::NonZeroU64;
 use std::sync::OnceLock;
 
-use lsm_tree::table::block::decoder::ParsedItem as _;
-use lsm_tree::table::{Block, BlockHandle, IndexBlock};
+use crate::hidden::{Block, BlockHandle, IndexBlock, ParsedItem as _};
 use lsm_tree::{CompressionType, Result, Slice};
 
 use crate::prefetch::prefetch_whole;

@@ -1,7 +1,6 @@
 //! Finds the row at a byte of a table, for the samples of garbage.
 
-use lsm_tree::table::block::decoder::ParsedItem as _;
-use lsm_tree::table::{Block, BlockHandle, KeyedBlockHandle};
+use crate::hidden::{Block, BlockHandle, KeyedBlockHandle, ParsedItem as _};
 use lsm_tree::{InternalValue, Result, Slice};
 
 use super::{Guide, rows_of};
