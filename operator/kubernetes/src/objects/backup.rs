@@ -51,9 +51,19 @@ fn source_suffix(desired: &Desired) -> &'static str {
 pub(super) fn schedule(desired: &Desired) -> Option<CronJob> {
     let backup = desired.valid.backup.as_ref()?;
     let arguments = ["backup".into(), format!("--keep={}", backup.keep)];
-    let pod = pod_template(desired, backup, source_suffix(desired), &arguments)?;
+    let mut pod = pod_template(desired, backup, source_suffix(desired), &arguments)?;
+    add_interval(&mut pod, backup)?;
     let name = names::backup(desired.valid.name.as_str());
     cron_job(desired, &name, BACKUP_OF, backup.schedule.as_deref(), &pod)
+}
+
+/// Tells a pod with `--keep` the time between two scheduled backups.
+fn add_interval(pod: &mut Value, backup: &Backup) -> Option<()> {
+    let variables = pod["spec"]["containers"][0]["env"].as_array_mut()?;
+    let variable =
+        |minutes| json!({"name": Backup::INTERVAL_VARIABLE, "value": format!("{minutes}m")});
+    variables.extend(backup.interval_minutes().map(variable));
+    Some(())
 }
 
 pub(super) fn verification(desired: &Desired) -> Option<CronJob> {
@@ -118,6 +128,7 @@ pub(crate) fn archiver(
     let backup = valid.backup.as_ref().filter(|backup| backup.archive)?;
     let arguments = ["archive".into(), format!("--keep={}", backup.keep)];
     let mut template = pod_template(desired, backup, SUFFIX_ARCHIVE, &arguments)?;
+    add_interval(&mut template, backup)?;
     template["spec"]["restartPolicy"] = "Always".into();
     let mut own: Metadata = from_json(&template["metadata"]).ok()?;
     let versions = [&valid.secret_name, &backup.secret_name]

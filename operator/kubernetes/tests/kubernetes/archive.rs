@@ -19,6 +19,24 @@ fn archiver(server: &Server) -> Value {
 }
 
 #[tokio::test]
+async fn the_archiver_and_the_jobs_get_the_interval_of_the_schedule() {
+    let server = Server::new();
+    let mut spec = archived(24);
+    spec["backup"]["schedule"] = "@hourly".into();
+    let fixture = Fixture::on(&server, desired(&spec)).await;
+    let both_have_it = |server: &Server| {
+        let interval = json!({"name": "TANDEM_BACKUP_INTERVAL", "value": "60m"});
+        let schedule = server.get("cronjobs", "dm-backup").unwrap_or_default();
+        let job = schedule["spec"]["jobTemplate"]["spec"]["template"].clone();
+        [archiver(server), job].iter().all(|pod| {
+            let variables = pod["spec"]["containers"][0]["env"].as_array();
+            variables.is_some_and(|it| it.contains(&interval))
+        })
+    };
+    fixture.wait("both have it", both_have_it).await;
+}
+
+#[tokio::test]
 async fn the_archiver_follows_the_specification_and_is_not_an_instance() {
     let server = Server::new();
     server.refuse(|call| (call.plural == "jobs").then_some(403));
