@@ -101,7 +101,7 @@ spec:
                     type: string
                   keep:
                     default: 7
-                    description: Number of backups to keep.
+                    description: Number of scheduled backups to keep, or of days without a schedule. Additional backups do not displace them.
                     maximum: 10000.0
                     minimum: 1.0
                     type: integer
