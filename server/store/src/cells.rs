@@ -11,6 +11,7 @@ mod leaves;
 mod load;
 mod observe;
 mod read_ahead;
+mod recent;
 mod replace;
 mod run;
 mod snapshots;
@@ -21,7 +22,6 @@ mod write;
 pub(crate) use guards::Guards;
 pub(crate) use key::KeyGuard;
 pub(crate) use lanes::{Part, Residence, Step};
-pub(crate) use load::weight;
 pub use read_ahead::{ReadAhead, Round};
 pub(crate) use replace::is_replacement;
 pub use visit::GoesOn;
@@ -75,7 +75,7 @@ pub struct Cells {
     large_bytes: usize,
     /// Whether these are the objects of a replay, which needs the outdated rows that the tree refuses to others.
     pub(crate) reads_refused_keys: bool,
-    loads: load::Loads,
+    loads: recent::Loads,
     snapshots: snapshots::Snapshots,
     /// The counts of the last report.
     reported: Mutex<Counts>,
@@ -121,7 +121,7 @@ impl Cells {
             last_large: Mutex::new(None),
             large_bytes,
             reads_refused_keys: false,
-            loads: load::Loads::default(),
+            loads: recent::Loads::default(),
             snapshots: snapshots::Snapshots::default(),
             reported: Mutex::default(),
             copies: Mutex::default(),

@@ -4,10 +4,17 @@
 //! absent, as unreadable ones do, and [`within`] returns an error in place of the result.
 
 use std::cell::Cell;
-use tandem_merge::leaf_bytes_loaded_by_thread;
+use tandem_merge::{Object, leaf_bytes_loaded_by_thread};
 
 /// Size from which a loaded object that is changed counts for the rate of writes.
 const PINNED_BYTES_MIN: usize = 64 << 10;
+/// Weight of a collection whose leaves are on disk, which its size does not show.
+const ROOT_BYTES: usize = 4 << 10;
+
+/// Returns the memory that an object takes when it has just been read.
+pub(crate) fn weight(object: &Object) -> usize {
+    object.heap_bytes() + if object.has_pages() { ROOT_BYTES } else { 0 }
+}
 
 /// Bounds for the data that is loaded from the disk, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

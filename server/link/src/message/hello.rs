@@ -156,6 +156,19 @@ impl Refusal {
     /// Part of the reason that marks a removal. A new code would be unreadable for earlier releases.
     const REMOVED: &str = "was removed from this data set";
 
+    /// Refuses a version that this release does not speak.
+    pub fn unless_spoken(version: Version) -> Result<(), Self> {
+        if (Version::PREVIOUS..=Version::CURRENT).contains(&version) {
+            return Ok(());
+        }
+        let text = format!(
+            "link protocol {} is not supported: this release is linked only to 0.3.0 and later; upgrade the older \
+             instance, one release at a time",
+            version.0
+        );
+        Err(Self::new(RefuseCode::Format, text))
+    }
+
     /// Creates the refusal of a group that was removed and still has its old data.
     pub fn of_removed(server_id: ServerId) -> Self {
         let remedy = "start it with an empty data directory";

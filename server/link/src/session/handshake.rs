@@ -51,7 +51,7 @@ pub struct Decision {
 
 /// Decides about a hello. Its sender has already proved a secret if one is required.
 pub fn decide(hello: &Hello, local: &Local<'_>) -> Result<Decision, Refusal> {
-    hello.version.check()?;
+    Refusal::unless_spoken(hello.version)?;
     if hello.instance_id == *local.instance_id {
         let text = "The master ip:port and the slave ip:port are the same";
         return Err(Refusal::new(RefuseCode::Same, text));

@@ -214,7 +214,7 @@ fn check_connection(
     address: SocketAddr,
     challenge: &Challenge,
 ) -> Result<(), Refusal> {
-    challenge.version.check()?;
+    Refusal::unless_spoken(challenge.version)?;
     let config = shared.instance.config.read();
     let is_plain = matches!(socket, Socket::Left(_));
     let text = if config.denies(address.ip(), challenge.is_required) {

@@ -68,7 +68,7 @@ async fn greet(settings: &Settings, socket: &mut Socket) -> Result<Transcript, H
         Message::Refuse(refusal) => return Err(refusal.into()),
         _ => return Err(WireError::Unexpected("neither challenge nor refusal").into()),
     };
-    challenge.version.check()?;
+    Refusal::unless_spoken(challenge.version)?;
     Ok(Transcript {
         greeting,
         challenge,

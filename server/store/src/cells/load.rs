@@ -4,64 +4,23 @@
 //! a removal has one of them in memory at a time. Between two checks of the memory, a thread that loads more than there
 //! is room for unloads what was loaded before.
 
+use super::recent::Recent;
 use super::{Cells, Guards};
 use crate::error::StoreError;
 use crate::flags;
 use crate::hash::{SLICES, hash_key, slice_of, stripe_of};
-use crate::loading::LoadLimits;
+use crate::loading::{LoadLimits, weight};
 use crate::stripe::{Bucket, Stripe};
 use crate::tree::{ReadScope, RowKey, Tree};
-use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use tandem_lock::{Mutex, MutexGuard, order};
+use std::sync::atomic::Ordering::Relaxed;
+use tandem_lock::MutexGuard;
 use tandem_merge::{Effect, EffectReader, Object};
 
 /// Size of the objects after which a command or record loads no more in advance.
 const ADVANCE_BYTES_MAX: usize = if cfg!(test) { 1 << 10 } else { 4 << 20 };
-/// Weight of a collection whose leaves are on disk, which its size does not show.
-const ROOT_BYTES: usize = 4 << 10;
 /// Size from which objects can be loaded faster than the checks of the memory notice.
 const LISTED_BYTES_MIN: usize = 4 << 10;
-
-/// The [`LoadLimits`] of a database, and the objects that it has loaded since they were set.
-#[derive(Debug)]
-pub(super) struct Loads {
-    key_bytes: AtomicUsize,
-    keys_bytes: AtomicUsize,
-    recent: Mutex<Recent, order::Innermost>,
-}
-
-#[derive(Debug, Default)]
-struct Recent {
-    /// Hash and size of each object, the oldest first.
-    objects: VecDeque<(u64, usize)>,
-    bytes: usize,
-    /// `None` if nothing checks the memory.
-    room_bytes: Option<usize>,
-}
-
-impl Default for Loads {
-    fn default() -> Self {
-        Self {
-            key_bytes: usize::MAX.into(),
-            keys_bytes: usize::MAX.into(),
-            recent: Mutex::default(),
-        }
-    }
-}
-
-impl Recent {
-    /// Returns the hash of the oldest object, if there is no room for all. The newest one may be about to be used.
-    fn take_excess(&mut self) -> Option<u64> {
-        if self.bytes <= self.room_bytes? || self.objects.len() == 1 {
-            return None;
-        }
-        let (hash, bytes) = self.objects.pop_front()?;
-        self.bytes -= bytes;
-        Some(hash)
-    }
-}
 
 impl Cells {
     /// Sets the limits. Must be called after each check of the memory, which has counted all that was loaded so far.
@@ -309,11 +268,6 @@ impl Cells {
         }
         Ok(())
     }
-}
-
-/// Returns the memory that an object takes when it has just been read.
-pub(crate) fn weight(object: &Object) -> usize {
-    object.heap_bytes() + if object.has_pages() { ROOT_BYTES } else { 0 }
 }
 
 /// Whether a key can only be in the tree.

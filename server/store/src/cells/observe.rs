@@ -1,10 +1,11 @@
 //! Applies records while an [`Observer`] is on. Large collections are copy-on-write, so their old state is cheap.
 
-use super::load::{is_on_disk, weight};
+use super::load::is_on_disk;
 use super::{Cells, Guards, KeyGuard};
 use crate::error::StoreError;
 use crate::hash::{SLICES, hash_key};
 use crate::loading::LoadsTooMuch;
+use crate::loading::weight;
 use crate::observer::{Change, Changes, Observer};
 use crate::stripe::Stripe;
 use crate::tree::ReadScope;

@@ -1,12 +1,12 @@
 //! Read access to locked keys. A view exists only within [`Locked::read`], which reports unreadable objects.
 
 use super::locked::Locked;
-use crate::cells::weight;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::flags;
 use crate::hash::{SLICES, SliceId, hash_key, slice_of};
 use crate::loading;
+use crate::loading::weight;
 use crate::tree::ReadScope;
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
