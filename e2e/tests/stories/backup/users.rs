@@ -117,7 +117,7 @@ fn definitions_that_change_between_two_chunks_are_restored_by_their_time() -> Re
     let log = store.run(at, "log")?;
     let line = log
         .lines()
-        .find(|it| it.ends_with("users changed: delete \"user1\""));
+        .rfind(|it| it.ends_with("users changed: delete all"));
     let time = line
         .and_then(|it| it.split(' ').next())
         .context(log.clone())?;

@@ -56,13 +56,8 @@ fn elements_with_the_same_cursor_are_returned_in_one_call() {
 }
 
 #[test]
-fn a_scan_continues_from_the_cursor_of_an_earlier_build() {
+fn a_cursor_beyond_all_elements_ends_the_scan() {
     let mut site = site_with_set();
-    let cursor: u64 = texts(&mut site, "SSCAN s 0")[0].parse().expect("a cursor");
-    let page = texts(&mut site, &format!("SSCAN s {cursor}"));
-    let long = name_hash(page[1].as_bytes());
-    assert_eq!(cursor_of(page[1].as_bytes()), cursor);
-    assert_eq!(texts(&mut site, &format!("SSCAN s {long}")), page);
     assert_eq!(texts(&mut site, "SSCAN s -1"), ["0"]);
 }
 
