@@ -1,11 +1,11 @@
-//! `tandem compare`: compares the databases and functions of two servers, by digests if both are unsharded Tandem, and otherwise
-//! by reading it.
+//! `tandem compare`: compares the databases and functions of two servers.
+//!
+//! Two unsharded Tandem servers with a write in common are compared by digests. All others are compared by reading.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tandem_execute::is_same_json;
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure};
 use tandem_operator_core::tools::compare::{Comparison, KEYS_MAX, ROUND_PAUSE, SHOWN_MAX, Side};
 use tandem_operator_core::view;
@@ -105,13 +105,14 @@ async fn compare_database(own: &Place, others: &[Place], timeout: Duration) -> R
         let mut here = own.connect().await?;
         let mut there = other.connect().await?;
         if is_whole_tandem(&mut here).await? && is_whole_tandem(&mut there).await? {
-            let comparison = Comparison {
+            let mut comparison = Comparison {
                 here: Side(&mut here, own.database),
                 there: Side(&mut there, other.database),
                 timeout,
-                is_same_document: Some(is_same_json),
             };
-            return comparison.run().await;
+            if comparison.is_of_related().await? {
+                return comparison.run().await;
+            }
         }
     }
     let mut here = Remote::open(own).await?;

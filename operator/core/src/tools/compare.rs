@@ -43,17 +43,11 @@ pub struct Comparison<'c> {
     pub there: Side<'c>,
     /// Longest wait for a server that is behind.
     pub timeout: Duration,
-    /// Compares the documents of servers without a common write, which may have got them by way of Redis.
-    pub is_same_document: Option<DocumentTest>,
 }
-
-/// Decides whether two JSON texts count as the same document.
-pub type DocumentTest = fn(&[u8], &[u8]) -> bool;
 
 /// A document or filter as clients read it.
 #[derive(PartialEq)]
 struct Content {
-    is_document: bool,
     /// The text of a document, or the dump of a filter.
     value: Value,
     expiry: Value,
@@ -63,6 +57,17 @@ struct Content {
 type Differences = BTreeMap<Vec<u8>, [Option<Vec<u8>>; 2]>;
 
 impl Comparison<'_> {
+    /// Whether the databases have a write in common. If not, equal keys can have different digests, because a stream's
+    /// depends on the writers of its entries, and Redis changes the form of a document.
+    pub async fn is_of_related(&mut self) -> Result<bool> {
+        let (here, there) = tokio::try_join!(full_status(self.here.0), full_status(self.there.0))?;
+        let numbers = (stored(&here, self.here.1), stored(&there, self.there.1));
+        let ours = Side(self.here.0, numbers.0).vector(here);
+        let theirs = Side(self.there.0, numbers.1).vector(there);
+        let is_shared = |row: &VvRow| theirs.iter().any(|it| it.incarnation == row.incarnation);
+        Ok(ours.iter().any(is_shared))
+    }
+
     /// Prints the keys that differ. Returns whether there are none.
     pub async fn run(mut self) -> Result<bool> {
         let (here, there) = tokio::try_join!(full_status(self.here.0), full_status(self.there.0))?;
@@ -72,9 +77,6 @@ impl Comparison<'_> {
         );
         let numbers = (self.here.1, self.there.1);
         (self.here.1, self.there.1) = (stored(&here, numbers.0), stored(&there, numbers.1));
-        if share_an_origin(&self.here.vector(here), &self.there.vector(there)) {
-            self.is_same_document = None;
-        }
         let mut is_connected = true;
         let (mut suspects, mut count) = (Vec::new(), 0);
         for slice in self.unequal_slices(&mut is_connected).await? {
@@ -176,26 +178,13 @@ impl Comparison<'_> {
             if digests.iter().all(Option::is_some)
                 && let Some(here) = self.here.content(numbers.0, &key).await?
                 && let Some(there) = self.there.content(numbers.1, &key).await?
-                && self.is_same(&here, &there)
+                && here == there
             {
                 continue;
             }
             keys.insert(key, digests);
         }
         Ok(())
-    }
-
-    fn is_same(&self, here: &Content, there: &Content) -> bool {
-        match (
-            self.is_same_document,
-            here.value.as_bytes(),
-            there.value.as_bytes(),
-        ) {
-            (Some(is_same), Some(ours), Some(theirs)) if here.is_document && there.is_document => {
-                here.expiry == there.expiry && is_same(ours, theirs)
-            }
-            _ => here == there,
-        }
     }
 
     /// Waits until each side has the records that the other has now. Returns false if that does not happen.
@@ -216,14 +205,6 @@ impl Comparison<'_> {
         ));
         Ok(false)
     }
-}
-
-fn share_an_origin(here: &[VvRow], there: &[VvRow]) -> bool {
-    here.iter().any(|ours| {
-        there
-            .iter()
-            .any(|theirs| ours.incarnation == theirs.incarnation)
-    })
 }
 
 /// Returns the stored number of the database that clients select as `number`.
@@ -284,11 +265,7 @@ impl Side<'_> {
         };
         let value = ask(if is_document { "JSON.GET" } else { "DUMP" }, key).await?;
         let both = value.zip(ask("PEXPIRETIME", key).await?);
-        Ok(both.map(|(value, expiry)| Content {
-            is_document,
-            value,
-            expiry,
-        }))
+        Ok(both.map(|(value, expiry)| Content { value, expiry }))
     }
 
     /// Returns the records that the other side has to receive. A read-only copy sends none.

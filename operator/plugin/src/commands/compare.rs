@@ -49,7 +49,6 @@ pub(crate) async fn run(
             here: Side(&mut here.connection, one.terms.database.0),
             there: Side(&mut there.connection, one.terms.target.0),
             timeout: options.timeout,
-            is_same_document: None,
         };
         is_equal &= comparison
             .run()
