@@ -57,10 +57,13 @@ struct Content {
 type Differences = BTreeMap<Vec<u8>, [Option<Vec<u8>>; 2]>;
 
 impl Comparison<'_> {
-    /// Whether the databases have a write in common. If not, equal keys can have different digests, because a stream's
-    /// depends on the writers of its entries, and Redis changes the form of a document.
+    /// Whether the databases have an instance or a write in common. If not, equal keys can have different digests: a
+    /// stream's depends on the writers of its entries, and Redis changes the form of a document.
     pub async fn is_of_related(&mut self) -> Result<bool> {
         let (here, there) = tokio::try_join!(full_status(self.here.0), full_status(self.there.0))?;
+        if here.instance_id == there.instance_id {
+            return Ok(true);
+        }
         let numbers = (stored(&here, self.here.1), stored(&there, self.there.1));
         let ours = Side(self.here.0, numbers.0).vector(here);
         let theirs = Side(self.there.0, numbers.1).vector(there);
