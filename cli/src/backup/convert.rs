@@ -8,14 +8,14 @@ use std::pin::pin;
 use anyhow::{Context as _, Result, ensure};
 use futures::TryStreamExt as _;
 use tandem_execute::{Dialect, RdbWriter};
+use tandem_link::backup::Content;
 use tandem_node::process::trial::Trial;
-use tandem_operator_core::instance_client::call_for_bytes;
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::view::{self, Progress};
-use tandem_proto::admin::{AdminCommand, BulkCommand};
 
 use super::archive::{Archive, Manifest};
 use super::chunks::Log;
+use super::download::Download;
 use super::transfer::{frames, libraries};
 use super::until::Continuation;
 use crate::cluster::{Cluster, Goal, Visit};
@@ -75,16 +75,18 @@ pub(crate) async fn export(
             file.library(code);
         }
         for database in 0..cluster.partition_count() {
-            let args = AdminCommand::Bulk(BulkCommand::Backup { database }).to_args();
-            let fetch = async |mut visit: Visit| {
-                let mut trial = Trial::begin()?;
-                loop {
-                    let piece = call_for_bytes(&mut visit.server, &args).await?;
-                    ensure!(!piece.is_empty(), "it is incomplete");
-                    if trial.push(&piece)? {
-                        return Ok(trial);
-                    }
-                }
+            let fetch = async |visit: Visit| {
+                let (mut trial, mut is_complete) = (Trial::begin()?, false);
+                let mut download = Download::open(visit.server, *visit.endpoint).await?;
+                let take = |piece: &[u8]| {
+                    is_complete = trial.push(piece)?;
+                    Ok(())
+                };
+                let read = Box::pin(download.for_each(Content::Frames(database), take)).await;
+                download.close().await;
+                read?;
+                ensure!(is_complete, "it is incomplete");
+                Ok(trial)
             };
             let trial = cluster.attempt(Goal::Partition(database), fetch).await;
             let trial = trial

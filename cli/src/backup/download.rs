@@ -1,7 +1,6 @@
 //! The connection over which a backup is read. If it breaks, the backup continues on a new one.
 //!
-//! Only the process that has begun a download knows its id, so a backup never continues on another instance. A server
-//! that refuses to begin one, as earlier releases do, is read piece by piece on a single connection.
+//! Only the process that has begun a download knows its id, so a backup never continues on another instance.
 
 use std::time::Duration;
 
@@ -13,13 +12,11 @@ use tandem_operator_core::instance_client::{
     BULK_TIMEOUT, Connection, Endpoint, Failure, Pipeline, call_for_bytes, full_status,
 };
 use tandem_operator_core::view;
-use tandem_proto::Code;
-use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::status::InstanceStatus;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::transfer::{self, PING_INTERVAL};
+use super::transfer::PING_INTERVAL;
 use super::window::{Stop, Window};
 use crate::cluster::Unavailable;
 use crate::search::KnownGroup;
@@ -37,8 +34,7 @@ pub(super) struct Download {
     endpoint: Endpoint,
     /// `None` while it is in use, and after it broke.
     server: Option<Connection>,
-    /// `None` if the server cannot resume this backup.
-    id: Option<u64>,
+    id: u64,
     /// Number of broken connections since the last progress.
     breaks: u32,
     /// The group of the server, as of [`Self::status`].
@@ -48,11 +44,9 @@ pub(super) struct Download {
 impl Download {
     /// Begins a download on a connection to `endpoint`.
     pub(super) async fn open(mut server: Connection, endpoint: Endpoint) -> Result<Self> {
-        let id = match server.call(&Request::Open.to_args(), BULK_TIMEOUT).await {
-            Ok(reply) => reply.as_str().and_then(|text| text.parse().ok()),
-            Err(Failure::Refused(refusal)) if refusal.code != Code::Loading => None,
-            Err(error) => return Err(error.into()),
-        };
+        let reply = server.call(&Request::Open.to_args(), BULK_TIMEOUT).await?;
+        let id = reply.as_str().and_then(|text| text.parse().ok());
+        let id = id.context("the reply is not the id of a download")?;
         Ok(Self {
             endpoint,
             server: Some(server),
@@ -76,23 +70,17 @@ impl Download {
 
     /// Releases what the server keeps. If that fails, it expires there.
     pub(super) async fn close(mut self) {
-        let Some(id) = self.id else { return };
         let closing = async {
             let mut server = match self.server.take() {
                 Some(server) => server,
-                None => self.connect(id).await?,
+                None => self.connect().await?,
             };
-            call_for_bytes(&mut server, &Request::Close(id).to_args()).await
+            call_for_bytes(&mut server, &Request::Close(self.id).to_args()).await
         };
         timeout(CLOSE_TIMEOUT, closing).await.ok();
     }
 
-    /// Returns the number of pieces that the queue for [`Self::frames`] should hold.
-    pub(super) fn queue_length(&self) -> usize {
-        if self.id.is_some() { WINDOW_PIECES } else { 1 }
-    }
-
-    /// Runs commands, and repeats them if the connection breaks and the download can be resumed.
+    /// Runs commands, and repeats them if the connection breaks.
     pub(super) async fn call<T>(
         &mut self,
         work: impl AsyncFn(&mut Connection) -> Result<T>,
@@ -113,15 +101,12 @@ impl Download {
     /// Awaits the store. Meanwhile, it keeps the server from ending the idle connection or the download.
     pub(super) async fn keep_alive<T>(&mut self, request: impl Future<Output = T>) -> Result<T> {
         let mut request = Box::pin(request);
-        let (args, limit) = match self.id {
-            Some(id) => (Request::Keep(id).to_args(), SILENCE_MAX),
-            None => (vec!["PING".to_owned()], BULK_TIMEOUT),
-        };
+        let args = Request::Keep(self.id).to_args();
         loop {
             if let Ok(outcome) = timeout(PING_INTERVAL, &mut request).await {
                 return Ok(outcome);
             }
-            let ping = async |server: &mut Connection| match server.call(&args, limit).await {
+            let ping = async |server: &mut Connection| match server.call(&args, SILENCE_MAX).await {
                 Ok(_) | Err(Failure::Refused(_)) => Ok(()),
                 Err(error) => Err(anyhow::Error::from(error)),
             };
@@ -131,44 +116,40 @@ impl Download {
 
     /// Appends the frames of a database to a queue.
     pub(super) async fn frames(&mut self, database: u32, queue: Sender<Vec<u8>>) -> Result<()> {
-        if let Some(id) = self.id {
-            return self.read(id, Content::Frames(database), queue).await;
-        }
-        let args = AdminCommand::Bulk(BulkCommand::Backup { database }).to_args();
-        loop {
-            let room = self.keep_alive(queue.reserve()).await??;
-            let read = async |server: &mut Connection| call_for_bytes(server, &args).await;
-            let piece = self.call(read).await?;
-            if piece.is_empty() {
-                return Ok(());
+        self.read(Content::Frames(database), queue).await
+    }
+
+    /// Passes each piece of a content to `take`.
+    pub(super) async fn for_each(
+        &mut self,
+        content: Content,
+        mut take: impl FnMut(&[u8]) -> Result<()>,
+    ) -> Result<()> {
+        let (queue, mut pieces) = channel::<Vec<u8>>(WINDOW_PIECES);
+        let taking = async {
+            while let Some(piece) = pieces.recv().await {
+                take(&piece)?;
             }
-            room.send(piece);
-        }
+            anyhow::Ok(())
+        };
+        try_join(self.read(content, queue), taking).await.map(drop)
     }
 
     /// Returns the digest of the database whose frames have just ended. `report` gets the share that is done.
     pub(super) async fn digest(&mut self, database: u32, report: &dyn Fn(f64)) -> Result<Digest> {
-        let Some(id) = self.id else {
-            let read =
-                async |server: &mut Connection| transfer::digest(server, database, report).await;
-            return self.call(read).await;
-        };
-        let (queue, mut pieces) = channel::<Vec<u8>>(WINDOW_PIECES);
         let mut all = Digest::default();
-        let collecting = async {
-            while let Some(piece) = pieces.recv().await {
-                all.extend(serde_json::from_slice(&piece)?);
-                report(all.share());
-            }
-            anyhow::Ok(())
+        let take = |piece: &[u8]| {
+            all.extend(serde_json::from_slice(piece)?);
+            report(all.share());
+            Ok(())
         };
-        try_join(self.read(id, Content::Digest(database), queue), collecting).await?;
+        self.for_each(Content::Digest(database), take).await?;
         Ok(all)
     }
 
-    async fn read(&mut self, id: u64, content: Content, queue: Sender<Vec<u8>>) -> Result<()> {
+    async fn read(&mut self, content: Content, queue: Sender<Vec<u8>>) -> Result<()> {
         let mut window = Window {
-            id,
+            id: self.id,
             content,
             received: 0,
         };
@@ -193,7 +174,7 @@ impl Download {
     /// Fails with the error of a broken connection, unless another one is worth trying.
     fn note_break(&mut self, error: anyhow::Error) -> Result<()> {
         self.breaks += 1;
-        if self.id.is_none() || self.breaks > BREAKS_MAX {
+        if self.breaks > BREAKS_MAX {
             return Err(error.context("lost the connection to the server"));
         }
         view::complain(&format!(
@@ -207,10 +188,9 @@ impl Download {
         if let Some(server) = self.server.take() {
             return Ok(server);
         }
-        let id = self.id.context("lost the connection to the server")?;
         let begun = Instant::now();
         loop {
-            let error = match self.connect(id).await {
+            let error = match self.connect().await {
                 Ok(server) => return Ok(server),
                 Err(error) => error,
             };
@@ -228,10 +208,10 @@ impl Download {
     }
 
     /// Connects once, and checks that the server has the download.
-    async fn connect(&self, id: u64) -> Result<Connection> {
+    async fn connect(&self) -> Result<Connection> {
         let mut server = Box::pin(self.endpoint.connect(PASSWORD_VARIABLE)).await?;
         server
-            .call(&Request::Keep(id).to_args(), SILENCE_MAX)
+            .call(&Request::Keep(self.id).to_args(), SILENCE_MAX)
             .await?;
         Ok(server)
     }

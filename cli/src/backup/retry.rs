@@ -10,12 +10,12 @@ use std::time::Duration;
 use object_store::Error;
 use object_store::client::HttpError;
 use tandem_operator_core::view;
+use tandem_proto::Backoff;
 use tokio::time::{Instant, sleep, timeout};
 
 const ATTEMPT_MIN: Duration = Duration::from_secs(15);
 const ATTEMPT_MAX: Duration = Duration::from_mins(5);
-const BACKOFF_MIN: Duration = Duration::from_millis(200);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(5));
 /// Minimum time between two warnings about one request.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -68,7 +68,7 @@ impl Retry {
         request: impl AsyncFn() -> Result<T, Error>,
     ) -> anyhow::Result<T> {
         let first = Instant::now();
-        let (mut backoff, mut next_warning) = (BACKOFF_MIN, first);
+        let (mut backoff, mut next_warning) = (BACKOFF, first);
         loop {
             let (begun, allowed) = (Instant::now(), self.attempt.get());
             let last = match timeout(allowed, request()).await {
@@ -95,9 +95,7 @@ impl Retry {
                 next_warning = Instant::now() + WARNING_INTERVAL;
             }
             // Jitter separates the backups of many resources, which start at the same minute.
-            let jitter = f64::from(getrandom::u32().unwrap_or(0)) / f64::from(u32::MAX);
-            sleep(backoff.mul_f64(1.0 - jitter / 2.0)).await;
-            backoff = BACKOFF_MAX.min(backoff * 2);
+            sleep(backoff.fail_with_jitter(getrandom::u64().unwrap_or(0))).await;
         }
     }
 }

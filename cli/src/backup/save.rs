@@ -1,11 +1,11 @@
 //! Adds one database to a backup. The next pieces arrive while a part is compressed and stored.
 
 use anyhow::Result;
-use tandem_link::backup::{Digest, Scanned};
+use tandem_link::backup::{Digest, Scanned, WINDOW_PIECES};
 use tandem_operator_core::instance_client::Failure;
 use tandem_operator_core::view;
+use tandem_proto::Code;
 use tandem_proto::status::DatabaseStatus;
-use tandem_proto::{Code, Wording};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::archive::{Archive, Manifest};
@@ -29,7 +29,7 @@ pub(super) async fn save(
     backup
         .vectors
         .insert(number, database.version_vector.clone());
-    let (queue, pieces) = channel(download.queue_length());
+    let (queue, pieces) = channel(WINDOW_PIECES);
     let mut storing = Box::pin(store(pieces, archive, backup, report));
     let fetching = Box::pin(fetch(download, number, queue.clone(), report));
     // While the queue is open, storing can end only with an error.
@@ -48,7 +48,7 @@ pub(super) async fn save(
     Ok(())
 }
 
-/// Appends the frames of a database to a queue, and returns their digest if the server gives one.
+/// Appends the frames of a database to a queue, and returns their digest if the user may read it.
 async fn fetch(
     download: &mut Download,
     number: u32,
@@ -61,10 +61,9 @@ async fn fetch(
             report(1.0 - DIGEST_SHARE * (1.0 - share));
         }
     };
-    // At once, because an earlier release does not keep the log since the end of the backup for this.
     match download.digest(number, &report).await {
         Ok(digest) => Ok(Some(digest)),
-        Err(error) if is_unsupported(&error) => {
+        Err(error) if is_forbidden(&error) => {
             view::complain(&format!(
                 "warning: database {number} is saved without a digest for --verify: {error}\n"
             ));
@@ -74,16 +73,9 @@ async fn fetch(
     }
 }
 
-/// Whether the server does not know a command, or the user may not run it.
-fn is_unsupported(error: &anyhow::Error) -> bool {
-    let Some(Failure::Refused(refusal)) = error.downcast_ref::<Failure>() else {
-        return false;
-    };
-    let is_unknown = matches!(
-        refusal.wording(),
-        Some(Wording::UnknownCommand | Wording::UnknownSubcommand)
-    );
-    is_unknown || refusal.code == Code::NoPerm
+/// Whether the user may not run a command.
+fn is_forbidden(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(Failure::Refused(it)) if it.code == Code::NoPerm)
 }
 
 /// Stores pieces as parts until their queue is closed, and returns the checksums of the parts.

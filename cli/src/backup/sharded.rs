@@ -5,11 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
-use tandem_link::backup::Head;
-use tandem_operator_core::instance_client::{Connection, call_for_bytes};
+use tandem_link::backup::{Content, Head};
 use tandem_operator_core::view::{self, Progress};
 use tandem_proto::ShardId;
-use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::shards::{Map, Partition};
 use tandem_proto::status::Role;
 
@@ -75,7 +73,7 @@ pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Man
     Ok(backup)
 }
 
-/// Returns the end of the logs of all partitions, or `None` if a shard refuses to tell, as earlier releases do.
+/// Returns the end of the logs of all partitions, or `None` if the user may not ask for it.
 pub(super) async fn head(cluster: &mut Cluster) -> Result<Option<Head>> {
     let (mut all, mut asked) = (Some(Head::default()), BTreeSet::new());
     // A shard can join or leave the map meanwhile.
@@ -125,9 +123,7 @@ async fn save_partition(
         .await;
     }
     // It was never written, unless the server refuses this because it has left.
-    let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
-    let read = async |server: &mut Connection| call_for_bytes(server, &args).await;
-    download.call(read).await.map(drop)
+    download.for_each(Content::Frames(number), |_| Ok(())).await
 }
 
 /// Returns the libraries that any shard has. Clients load them into each shard, so shards can differ.

@@ -176,7 +176,7 @@ impl Source {
         .await?;
         let heads: Option<Vec<Head>> = heads.into_iter().collect();
         let head = heads.and_then(|all| all.into_iter().reduce(|all, head| all.joined(&head)));
-        head.context("the server refuses TANDEM ARCHIVE; upgrade it, or allow the command")
+        head.context("the server refuses TANDEM ARCHIVE; allow the command")
     }
 
     /// Tells the servers what is stored.

@@ -71,7 +71,7 @@ pub(super) async fn keep_all_alive<T>(
     }
 }
 
-/// Returns the digest of a database as of the backup that has just ended, or else as of now.
+/// Returns the digest of a database as of now.
 pub(super) async fn digest(
     server: &mut Connection,
     database: u32,
@@ -204,14 +204,11 @@ pub(super) async fn send(
     bail!("the backup is incomplete; use another one")
 }
 
-/// Returns the end of the server's logs, or `None` if the command is unknown, as in earlier releases, or forbidden.
+/// Returns the end of the server's logs, or `None` if the user may not ask for it.
 pub(super) async fn head(server: &mut Connection) -> Result<Option<Head>> {
     let args = AdminCommand::Bulk(BulkCommand::Archive(ArchiveCommand::Head)).to_args();
     match server.call(&args, BULK_TIMEOUT).await {
-        // Other codes pass, and a backup without its place in the log would be of no use to an archive.
-        Err(Failure::Refused(refusal)) if refusal.is_generic() || refusal.code == Code::NoPerm => {
-            Ok(None)
-        }
+        Err(Failure::Refused(refusal)) if refusal.code == Code::NoPerm => Ok(None),
         reply => Ok(Some(serde_json::from_slice(
             reply?.as_bytes().unwrap_or_default(),
         )?)),

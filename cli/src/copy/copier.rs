@@ -120,22 +120,13 @@ impl Copier {
             sources.first(),
             options.no_follow,
         ));
-        let mut large_keys = None;
-        if options.hand_over {
-            large_keys = LargeKeyCopy::open(sources.first()).await?;
-            if large_keys.is_none() {
-                progress.say(
-                    "note: the source is an earlier release, so each changed key is copied whole",
-                );
-            }
-        }
         Ok(Some(Self {
             caches: Caches::before_import(&target).await?,
             sources,
             target,
             feeds,
             target_feed: None,
-            large_keys,
+            large_keys: options.hand_over.then(LargeKeyCopy::default),
             file,
             state,
             ledger: Ledger::default(),

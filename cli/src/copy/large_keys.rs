@@ -47,12 +47,6 @@ fn args(command: KeyChangesCommand) -> Vec<Bytes> {
 }
 
 impl LargeKeyCopy {
-    /// Returns `None` if the source keeps no changes, like release 0.1.0.
-    pub(super) async fn open(source: &mut Remote) -> Result<Option<Self>> {
-        let reply = source.call(&args(KeyChangesCommand::Changes)).await?;
-        Ok(reply.as_error().is_none().then(Self::default))
-    }
-
     /// Whether a key is followed, and is likely to change during a comparison.
     pub(super) fn is_busy(&self, key: &[u8], now: Instant) -> bool {
         self.followed

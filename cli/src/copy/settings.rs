@@ -62,12 +62,8 @@ pub(super) async fn copy_scripts(
     copied: &mut BTreeSet<Bytes>,
 ) -> Result<()> {
     let reply = call(source, CutOverCommand::Scripts).await?;
-    // Earlier releases cannot list their scripts.
     if let Some(refusal) = reply.as_error() {
-        view::complain(&format!(
-            "warning: loaded scripts are not copied: {refusal}\n"
-        ));
-        return Ok(());
+        bail!("the source does not list its scripts: {refusal}");
     }
     for body in words(reply)? {
         if copied.contains(&body) {

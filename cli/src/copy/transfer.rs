@@ -11,7 +11,6 @@ use tandem_merge::Kind;
 use super::journal::{Journal, Trace};
 use crate::exchange::{Bytes, Request};
 use crate::keyspace::dialect::Dialect;
-use crate::keyspace::late::LateSupport;
 use crate::keyspace::part::{Digest, Part};
 use crate::keyspace::pika::Pika;
 use crate::keyspace::reading::{Purpose, Reading, advance};
@@ -113,7 +112,7 @@ async fn copy_batch(
             if mode == Mode::Followed {
                 reading.expires_at_ms = None;
             }
-            if target.dialect.late != LateSupport::Ranges {
+            if !target.dialect.has_late_entries {
                 reading.late.clear();
             }
             if let Some(pika) = target.dialect.pika()

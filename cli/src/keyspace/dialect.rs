@@ -1,6 +1,5 @@
 //! The optional commands and the peculiarities of a server.
 
-use super::late::LateSupport;
 use super::pika::{Pika, SeveralTypes};
 use crate::exchange::info_field;
 
@@ -38,7 +37,8 @@ pub(crate) struct Dialect {
     pub(crate) has_field_expiry: bool,
     /// The command that reads the expiry times of the members of a set, if they can have any.
     pub(crate) member_expiry: Option<&'static str>,
-    pub(crate) late: LateSupport,
+    /// Whether it reports and accepts the late entries of consumer groups.
+    pub(crate) has_late_entries: bool,
     /// Whether the counters of streams are left out, because the server that gets them cannot set them.
     pub(crate) omits_stream_counters: bool,
 }

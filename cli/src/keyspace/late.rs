@@ -5,29 +5,6 @@ use tandem_proto::value::Value;
 
 use crate::exchange::{Bytes, Request, words};
 
-/// The way in which a server reports late entries.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum LateSupport {
-    /// It has none, as in Redis.
-    #[default]
-    Absent,
-    /// Only `lag` and `DUMP` reveal them, as in release 0.1.0.
-    Hidden,
-    /// It reports and accepts their ranges.
-    Ranges,
-}
-
-impl LateSupport {
-    /// Decides by the reply to `XPENDING key group UNREAD` for a missing key.
-    pub(super) fn of(reply: &Value, is_tandem: bool) -> Self {
-        match reply {
-            Value::Array(ids) if ids.is_empty() => Self::Ranges,
-            _ if is_tandem => Self::Hidden,
-            _ => Self::Absent,
-        }
-    }
-}
-
 /// The late entries of a group.
 #[derive(PartialEq, Eq)]
 pub(crate) enum LateEntries {

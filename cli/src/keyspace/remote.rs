@@ -11,7 +11,6 @@ use tandem_proto::shards::slot_of;
 use tandem_proto::value::{Value, encode_command};
 
 use super::dialect::{Dialect, Product};
-use super::late::LateSupport;
 use super::nodes::Nodes;
 use super::pace::Pace;
 use super::pair::Place;
@@ -146,7 +145,7 @@ impl Remote {
         let expiry = self.call(&["PEXPIRETIME", PROBE_KEY]).await?;
         self.dialect.has_expiry_time = expiry.as_error().is_none();
         let unread = self.call(&["XPENDING", PROBE_KEY, "g", "UNREAD"]).await?;
-        self.dialect.late = LateSupport::of(&unread, self.dialect.is_tandem());
+        self.dialect.has_late_entries = unread.as_elements().is_some_and(<[Value]>::is_empty);
         if let Some(mut pika) = self.dialect.pika() {
             pika.lists_types = self.call(&["PTYPE", PROBE_KEY]).await?.as_error().is_none();
             pika.has_transactions = self.call(&["MULTI"]).await?.as_error().is_none();

@@ -1,11 +1,11 @@
 //! The steps that read a stream: its entries, its counters, and the consumers and pending entries of each group.
 
 use anyhow::{Context as _, Result, ensure};
-use tandem_execute::{KeyCommand, dumped_position};
+use tandem_execute::KeyCommand;
 use tandem_proto::value::Value;
 
 use super::dialect::Dialect;
-use super::late::{LateEntries, LateSupport};
+use super::late::LateEntries;
 use super::part::Part;
 use crate::exchange::{Bytes, Request, field, list, tuple, word, words};
 
@@ -16,14 +16,6 @@ pub(super) enum Step {
     Groups,
     /// Asks for the late entries of a group.
     Unread(Bytes),
-    /// Counts the entries from an id on. If they are fewer than `lag`, the group may have late entries.
-    Backlog {
-        group: Position,
-        from: Bytes,
-        lag: usize,
-    },
-    /// Reads the position before the late entries of a group from a dump.
-    Dump(Position),
     Consumers(Bytes),
     Pending {
         group: Bytes,
@@ -34,13 +26,6 @@ pub(super) enum Step {
         group: Bytes,
         rows: Vec<PendingRow>,
     },
-}
-
-/// A group as `XINFO GROUPS` reports it.
-pub(super) struct Position {
-    name: Bytes,
-    last: Bytes,
-    read: Option<Bytes>,
 }
 
 /// Id, consumer, idle milliseconds and number of deliveries.
@@ -60,11 +45,10 @@ pub(super) struct Progress {
 impl Step {
     pub(super) fn request(&self, key: &[u8], count: &[u8], request: &mut Request) {
         match self {
-            Self::Entries(from) | Self::Backlog { from, .. } => {
+            Self::Entries(from) => {
                 request.push(&[b"XRANGE", key, from, b"+", b"COUNT", count]);
             }
             Self::Unread(group) => request.push(&[b"XPENDING", key, group, b"UNREAD"]),
-            Self::Dump(_) => request.push(&[b"DUMP", key]),
             Self::Counters => request.push(&[b"XINFO", b"STREAM", key]),
             Self::Groups => request.push(&[b"XINFO", b"GROUPS", key]),
             Self::Consumers(group) => request.push(&[b"XINFO", b"CONSUMERS", key, group]),
@@ -110,14 +94,6 @@ impl Step {
                 }
             }
             Self::Unread(group) => out.late = LateEntries::parse(group, reply()?)?,
-            Self::Backlog { group, lag, .. } => {
-                let mut entries = list(reply()?)?;
-                let left = lag.saturating_sub(entries.len());
-                let last = entries.pop().map(tuple::<2>).transpose()?;
-                let last = last.map(|[id, _]| word(id)).transpose()?;
-                out.backlog(group, last.and_then(|id| successor(&id)), left);
-            }
-            Self::Dump(group) => out.dump(group, &word(reply()?)?)?,
             Self::Consumers(group) => {
                 for consumer in list(reply()?)? {
                     out.add(KeyCommand::add_consumer(
@@ -192,57 +168,15 @@ impl Progress {
             .filter(|_| !dialect.is_kvrocks());
         let last = required(info, "last-delivered-id")?;
         let lag = field(info, "lag").and_then(Value::as_integer).unwrap_or(0);
-        let position = Position {
-            name: group.clone(),
-            last,
-            read,
-        };
         self.steps.push(Step::Consumers(group.clone()));
         self.steps.push(Step::Pending {
-            group,
+            group: group.clone(),
             from: "-".into(),
         });
-        match dialect.late {
-            LateSupport::Hidden if lag > 0 => {
-                let from = successor(&position.last);
-                self.backlog(position, from, lag as usize);
-            }
-            LateSupport::Ranges if lag > 0 => {
-                self.steps.push(Step::Unread(position.name.clone()));
-                self.create(position);
-            }
-            _ => self.create(position),
+        if dialect.has_late_entries && lag > 0 {
+            self.steps.push(Step::Unread(group.clone()));
         }
-        Ok(())
-    }
-
-    fn create(&mut self, group: Position) {
-        self.add(KeyCommand::set_group(
-            true,
-            &group.name,
-            group.last,
-            group.read,
-        ));
-    }
-
-    /// Continues with a group that has `lag` unread entries beside those counted. `from` is `None` at the end.
-    fn backlog(&mut self, group: Position, from: Option<Bytes>, lag: usize) {
-        match from {
-            _ if lag == 0 => self.create(group),
-            Some(from) => self.steps.push(Step::Backlog { group, from, lag }),
-            None => self.steps.push(Step::Dump(group)),
-        }
-    }
-
-    fn dump(&mut self, mut group: Position, payload: &[u8]) -> Result<()> {
-        let last = dumped_position(payload, &group.name).context("DUMP lacks a consumer group")?;
-        let last = last.to_string().into_bytes();
-        if last != group.last {
-            self.late = Some(LateEntries::Unknown(group.name.clone()));
-            group.last = last;
-            group.read = None;
-        }
-        self.create(group);
+        self.add(KeyCommand::set_group(true, &group, last, read));
         Ok(())
     }
 }
@@ -272,42 +206,4 @@ fn successor(id: &[u8]) -> Option<Bytes> {
         (u128::from(time.parse::<u64>().ok()?) << 64) | u128::from(sequence.parse::<u64>().ok()?);
     let next = id.checked_add(1)?;
     Some(format!("{}-{}", next >> 64, next as u64).into())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Returns the progress after a group of release 0.1.0 has been found to have one entry above its position.
-    fn after_counting(lag: i64) -> Result<Progress> {
-        let text = |text: &str| Value::Bulk(text.into());
-        let dialect = Dialect {
-            late: LateSupport::Hidden,
-            ..Dialect::default()
-        };
-        let mut info = ["name", "g", "last-delivered-id", "5-0", "lag"]
-            .map(text)
-            .to_vec();
-        info.push(Value::Integer(lag));
-        let mut progress = Progress::default();
-        progress.group(&Value::Array(info), dialect)?;
-        let mut entries = vec![Value::Array(vec![text("6-0"), Value::Null])];
-        while let Some(step) = progress
-            .steps
-            .pop_if(|step| matches!(step, Step::Backlog { .. }))
-        {
-            let reply = Value::Array(std::mem::take(&mut entries));
-            progress = step.accept(vec![reply], 16, dialect)?;
-        }
-        Ok(progress)
-    }
-
-    #[test]
-    fn only_a_lag_beyond_the_new_entries_needs_a_dump() -> Result<()> {
-        let exact = after_counting(1)?;
-        assert!(exact.steps.is_empty() && exact.parts.len() == 1);
-        let late = after_counting(2)?;
-        assert!(matches!(late.steps[..], [Step::Dump(_)]) && late.parts.is_empty());
-        Ok(())
-    }
 }

@@ -24,7 +24,6 @@ use crate::env::Env;
 use crate::expiry::{Present, TimeForm, is_due};
 use crate::redis::rdb::reader::{RdbError, Reader};
 use crate::refusal::{Done, Refusal};
-use crate::stream::{StreamId, StreamPiece};
 use footer::Content;
 use piece::Piece;
 use tandem_merge::record::{ELEMENT_BYTES_MIN, RECORD_BYTES_MAX, TooLarge};
@@ -156,20 +155,6 @@ pub(crate) fn restore(
     }
     reply.ok();
     Ok(())
-}
-
-/// Returns the position of a group in the dump of a stream. Returns `None` if the dump is invalid or lacks the group.
-pub fn dumped_position(payload: &[u8], group: &[u8]) -> Option<StreamId> {
-    let mut position = None;
-    let read = read_content(footer::split(payload)?, &mut |piece| {
-        if let Piece::Stream(StreamPiece::Group { name, last, .. }) = piece
-            && name == group
-        {
-            position = Some(last);
-        }
-        Ok(())
-    });
-    read.ok().and(position)
 }
 
 const BAD_FORMAT: Refusal = Refusal::Message("Bad data format");

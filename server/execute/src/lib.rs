@@ -44,7 +44,6 @@ mod wanted;
 mod zset;
 
 pub use bloom::filter::FILTER_FULL;
-pub use dump::dumped_position;
 pub use dump::encode::Dialect;
 pub use dump::file::{RdbFile, RdbItem, RdbKey};
 pub use dump::libraries::{dump_libraries, read_libraries};

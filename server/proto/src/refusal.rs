@@ -8,7 +8,6 @@
 //! to people.
 
 mod code;
-mod earlier;
 mod wording;
 
 use std::borrow::Cow;
@@ -97,10 +96,7 @@ impl Refusal {
             | Code::NoReplicas
             | Code::MasterDown
             | Code::ClusterDown => true,
-            _ => matches!(
-                self.wording,
-                Some(Wording::NotServed | Wording::TryAgain | Wording::Transient)
-            ),
+            _ => matches!(self.wording, Some(Wording::NotServed | Wording::TryAgain)),
         }
     }
 
@@ -175,9 +171,7 @@ mod tests {
 
     #[test]
     fn the_wordings_of_released_servers_are_recognised() {
-        use Wording::{
-            NotServed, Transient, TryAgain, UnknownCommand, UnknownSubcommand, WrongArity,
-        };
+        use Wording::{NotServed, TryAgain, UnknownCommand, UnknownSubcommand, WrongArity};
         for (line, wording, is_transient) in [
             ("ERR unknown command 'TANDEM'", Some(UnknownCommand), false),
             (
@@ -192,9 +186,6 @@ mod tests {
                 true,
             ),
             ("ERR the pause has ended; try again", Some(TryAgain), true),
-            ("ERR this instance is not a master", Some(Transient), true),
-            ("ERR it has not received all data", Some(Transient), true),
-            ("ERR repeat the backup", Some(Transient), true),
             ("TRYAGAIN this shard has no map yet", None, true),
             ("NOPERM unknown command", None, false),
             ("ERR syntax error", None, false),

@@ -7,7 +7,7 @@ use tandem_e2e::story::{Instance, Proxy, Server, Story};
 
 use super::store_of;
 use crate::duplication::site::ask;
-use crate::stage::succeeds;
+use crate::stage::{fails, succeeds};
 
 #[test]
 fn a_backup_completes_although_no_connection_can_carry_it() -> Result<()> {
@@ -44,16 +44,18 @@ fn another_connection_gets_the_same_piece_and_notices_a_swap() -> Result<()> {
 }
 
 #[test]
-fn a_server_that_refuses_another_download_is_still_backed_up() -> Result<()> {
+fn a_backup_beyond_the_limit_is_refused() -> Result<()> {
     let _story = Story::begin();
     let server = Server::start(&[])?;
     let at = server.instance();
     let store = store_of(&server);
     ask::<()>(at, "SET k v")?;
+    let mut id = String::new();
     for _ in 0..4 {
-        ask::<()>(at, "TANDEM BACKUP OPEN")?;
+        id = ask(at, "TANDEM BACKUP OPEN")?;
     }
-    at.refuses(&["TANDEM", "BACKUP", "OPEN"], "too many backups")?;
+    fails(at, &format!("backup {store}"), "too many backups")?;
+    ask::<()>(at, &format!("TANDEM BACKUP CLOSE {id}"))?;
     succeeds(at, &format!("backup {store}"))?;
     succeeds(at, &format!("backup {store} --verify")).map(drop)
 }

@@ -242,7 +242,7 @@ fn archive(
     };
     ensure!(
         instance.is_writable() && !server.failover.is_running(),
-        "this instance is not a master; use its primary"
+        Transient("this instance is not a master; use its primary")
     );
     server.upkeep.archived.set(instance, progress.as_ref())?;
     server.log_grew();

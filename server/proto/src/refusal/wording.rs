@@ -2,7 +2,6 @@
 //! they are a wire format. A new kind of refusal gets a code instead.
 
 use super::code::Code;
-use super::earlier;
 use crate::shards::NOT_SERVED;
 
 /// The meaning that the text of an error reply adds to its code.
@@ -20,8 +19,6 @@ pub enum Wording {
     NotServed,
     /// The command has had no effect, and the server asks for another attempt.
     TryAgain,
-    /// The obstacle ends without help. Unlike [`Self::TryAgain`], this says nothing about the command's effect.
-    Transient,
     /// The first word is this code, but not in upper case. Pika 3.2 and older write `Err`.
     MixedCase(Code),
     /// The first word only begins with `ERR`, as in `ERROR` or `ERR:4`.
@@ -51,9 +48,6 @@ impl Wording {
     }
 
     fn of_remedy(text: &str) -> Option<Self> {
-        if text.contains("try again") {
-            return Some(Self::TryAgain);
-        }
-        earlier::is_transient(text).then_some(Self::Transient)
+        text.contains("try again").then_some(Self::TryAgain)
     }
 }

@@ -264,11 +264,11 @@ fn a_dump_has_a_group_before_its_late_entries() {
     let mut site = site_with_pending(3);
     site.run("XGROUP SETID s g 3 UNREAD 2 2");
     let dump = site.value("DUMP s");
-    let position = tandem_execute::dumped_position(dump.as_bytes().expect("a payload"), b"g");
-    assert_eq!(
-        position.expect("a group").to_string(),
-        format!("1-{}", u64::MAX)
-    );
+    let mut args = crate::site::split("RESTORE copy 0");
+    args.push(dump.as_bytes().expect("a payload").to_vec());
+    site.run_args(&args);
+    let groups = shown(&site.run("XINFO GROUPS copy"));
+    assert!(groups.contains(&format!("1-{}", u64::MAX)), "{groups}");
 }
 
 #[test]
