@@ -57,26 +57,6 @@ pub(crate) fn read_all(draft: &Draft<'_>) -> BTreeMap<Vec<u8>, Vec<u8>> {
         .collect()
 }
 
-/// Returns the names whose latest write differs from `merged`, the result of [`read_all`].
-pub(super) fn unmerged(draft: &Draft<'_>, merged: &BTreeMap<Vec<u8>, Vec<u8>>) -> Vec<Vec<u8>> {
-    draft
-        .elements(USERS, Kind::Hash)
-        .filter(|(name, latest)| merged.get(*name).is_none_or(|one| one[..] != latest[..]))
-        .map(|(name, _)| name.to_vec())
-        .collect()
-}
-
-/// Replaces concurrent writes with their merge.
-pub(super) fn store_merged(draft: &mut Draft<'_>) {
-    let merged = read_all(draft);
-    for name in unmerged(draft, &merged) {
-        match merged.get(&name) {
-            Some(encoded) => draft.put(USERS, Kind::Hash, &name, encoded),
-            None => draft.remove(USERS, Kind::Hash, &name),
-        };
-    }
-}
-
 /// Stores the user that `rules` have led to. A new user gets `id`.
 pub(crate) fn write(
     draft: &mut Draft<'_>,
@@ -124,9 +104,11 @@ pub(super) fn forget_deletions(draft: &mut Draft<'_>, before_ms: u64) {
     all.sort_unstable();
     let oldest = all.iter().skip(DELETIONS_KEPT);
     for (_, name) in oldest.filter(|(time, _)| ms_of(time.0) < before_ms) {
-        if read(draft, name).is_none() {
-            draft.remove(USERS, Kind::Hash, name);
-        }
+        // Concurrent writes may include some that only the deletion hides.
+        match read(draft, name) {
+            Some(merged) => draft.put(USERS, Kind::Hash, name, &merged),
+            None => draft.remove(USERS, Kind::Hash, name),
+        };
         draft.remove(DELETED, Kind::Hash, name);
     }
 }

@@ -102,8 +102,6 @@ pub struct Users {
     confirmed_generation: AtomicU64,
     /// Whether a change of the stored users waits for a majority.
     is_changing: AtomicBool,
-    /// Whether the latest write of a stored user differs from its merged version.
-    has_unmerged: AtomicBool,
     /// Whether the oldest deleted names should be forgotten.
     has_many_deletions: AtomicBool,
     /// Uptime at which another master was last absent or behind.
@@ -313,8 +311,6 @@ impl Users {
         locked.read(|view| {
             let draft = view.draft();
             let merged = hashes::read_all(&draft);
-            let has_unmerged = !hashes::unmerged(&draft, &merged).is_empty();
-            self.has_unmerged.store(has_unmerged, Ordering::Relaxed);
             let has_many = hashes::has_many_deletions(&draft);
             self.has_many_deletions.store(has_many, Ordering::Relaxed);
             for (name, value) in merged {
@@ -354,22 +350,17 @@ impl Users {
         is_settled.then(|| now.wall_ms.saturating_sub(DELIVERY_MS))
     }
 
-    /// Stores the result of concurrent edits, because release 0.1.0 reads only the latest write, and forgets old
-    /// deletions. For masters only, once per second.
-    pub(crate) fn store_merged(&self, instance: &Instance) -> Result<(), StoreError> {
-        let delivered_ms = self.delivered_before_ms(instance);
-        let forgets = delivered_ms.filter(|_| self.has_many_deletions.load(Ordering::Relaxed));
-        if !self.has_unmerged.load(Ordering::Relaxed) && forgets.is_none() {
+    /// Forgets the oldest deleted names if there are many. For masters only, once per second.
+    pub(crate) fn forget_deletions(&self, instance: &Instance) -> Result<(), StoreError> {
+        let Some(before_ms) = self.delivered_before_ms(instance) else {
+            return Ok(());
+        };
+        if !self.has_many_deletions.load(Ordering::Relaxed) {
             return Ok(());
         }
         let system = instance.store.open_stored(SYSTEM)?;
         let mut locked = system.lock_keys(KEYS.into_iter(), instance.clock.now())?;
-        let ((), effects) = locked.draft(|draft| {
-            hashes::store_merged(draft);
-            if let Some(before_ms) = forgets {
-                hashes::forget_deletions(draft, before_ms);
-            }
-        })?;
+        let ((), effects) = locked.draft(|draft| hashes::forget_deletions(draft, before_ms))?;
         locked.commit(&effects)?;
         drop(locked);
         system.flush_all()?;

@@ -197,10 +197,10 @@ impl Scheduler<'_> {
         instance.tls.refresh(&config);
         server.frontend.users.refresh(&config, instance);
         if server.accepts_user_changes().is_ok()
-            && let Err(error) = server.frontend.users.store_merged(instance)
+            && let Err(error) = server.frontend.users.forget_deletions(instance)
         {
             // Failures of the disk are reported elsewhere.
-            tracing::debug!(%error, "failed to store the merged users");
+            tracing::debug!(%error, "failed to forget deleted users");
         }
         server.upkeep.watch_clocks(instance);
         record_siblings(server);

@@ -5,17 +5,6 @@ use crate::state::server::Server;
 use tandem_merge::Stamp;
 use tandem_proto::StoredDatabase;
 
-/// Replaces the libraries and users with those of an old shard that runs an earlier release.
-pub(super) fn mirror(own: &mut Definitions, theirs: &Definitions) {
-    own.libraries.clone_from(&theirs.libraries);
-    own.users.clone_from(&theirs.users);
-}
-
-/// Whether no client depends on the local definitions, because no partition is served here.
-pub(super) fn may_replace(server: &Server) -> bool {
-    server.parts_of(StoredDatabase(0)).next().is_none()
-}
-
 /// Whether the stored definitions were left by an earlier release on a volume that is now used again.
 ///
 /// Stamping them would make them the newest in the cluster, and could bring back a deleted user.
@@ -27,7 +16,7 @@ pub(super) fn are_left_over(server: &Server, stored: &Definitions) -> bool {
         return false;
     };
     let mut owned = layout.assignment.map.owned_by(layout.assignment.shard);
-    owned.next().is_none() && may_replace(server)
+    owned.next().is_none() && server.parts_of(StoredDatabase(0)).next().is_none()
 }
 
 /// Returns the time before which stored settings are void. Shards have applied theirs in release 0.2.0 too.

@@ -198,11 +198,7 @@ pub(super) fn inherit(server: &Server, reply: &Value) -> Result<()> {
     let instance = &server.instance;
     let theirs = Definitions::decode(reply).context("the reply is not a list of definitions")?;
     ensure!(instance.is_writable(), StoreError::NotWriter);
-    if theirs.are_stamped() {
-        merge(server, &theirs)?;
-    } else if earlier::may_replace(server) {
-        update(server, |own| earlier::mirror(own, &theirs))?;
-    }
+    merge(server, &theirs)?;
     let system = instance.store.open_stored(SYSTEM)?;
     let durable_before = system.log.durable();
     let durable = system.sync()?;
