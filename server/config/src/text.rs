@@ -32,8 +32,8 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
 /// Removes a byte order mark, converts UTF-16 to UTF-8, and converts CRLF and CR to LF.
 pub(crate) fn normalize(bytes: &[u8]) -> io::Result<Vec<u8>> {
     let decoded = match bytes {
-        [0xff, 0xfe, rest @ ..] => from_utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => from_utf16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le(rest).ok().map(String::into_bytes),
+        [0xfe, 0xff, rest @ ..] => String::from_utf16be(rest).ok().map(String::into_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] => Some(rest.to_vec()),
         _ => Some(bytes.to_vec()),
     };
@@ -56,14 +56,6 @@ pub(crate) fn normalize(bytes: &[u8]) -> io::Result<Vec<u8>> {
         return Err(too_large(&format!("{LINES_MAX} lines")));
     }
     Ok(text)
-}
-
-fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Option<Vec<u8>> {
-    let (pairs, []) = bytes.as_chunks::<2>() else {
-        return None;
-    };
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    String::from_utf16(&units).ok().map(String::into_bytes)
 }
 
 /// Splits normalized text into lines, without their ends.

@@ -36,13 +36,9 @@ pub(super) fn parse(path: &Path, bytes: &[u8]) -> Result<Vec<Value>, Error> {
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which Windows PowerShell writes. Invalid bytes, such as
 /// Latin-1 in a comment, are replaced.
 fn decode_text(bytes: &[u8]) -> String {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        String::from_utf16_lossy(&units)
-    };
     match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
+        [0xff, 0xfe, rest @ ..] => String::from_utf16le_lossy(rest),
+        [0xfe, 0xff, rest @ ..] => String::from_utf16be_lossy(rest),
         [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
     }
 }
