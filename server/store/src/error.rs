@@ -41,6 +41,15 @@ pub enum StoreError {
     /// A command needs too much data in memory. Nothing was written.
     #[error(transparent)]
     LoadsTooMuch(#[from] LoadsTooMuch),
+    /// A script or transaction would exhaust the memory. Nothing was written.
+    #[error(
+        "this script or transaction has taken {bytes} bytes, more than half of the free memory; split it, or give the \
+         server more memory"
+    )]
+    TakesTooMuch {
+        /// The growth of the process.
+        bytes: u64,
+    },
     /// A command writes to more keys than the memory allows. Nothing was written.
     #[error(
         "one command, transaction or script can write to at most {keys_max} keys; split it, or give the server more \

@@ -4,10 +4,13 @@
 //! absent, as unreadable ones do, and [`within`] returns an error in place of the result.
 
 use std::cell::Cell;
+use std::sync::OnceLock;
 use tandem_merge::{Object, leaf_bytes_loaded_by_thread};
 
 /// Size from which a loaded object that is changed counts for the rate of writes.
 const PINNED_BYTES_MIN: usize = 64 << 10;
+/// Size of the loads between two looks at the free memory.
+const MEASURED_BYTES: usize = 1 << 20;
 /// Weight of a collection whose leaves are on disk, which its size does not show.
 const ROOT_BYTES: usize = 4 << 10;
 
@@ -43,7 +46,31 @@ struct Limit {
     bytes_max: usize,
     /// The value of [`loaded_bytes`] when the command began.
     begun_at: usize,
+    /// What the command had loaded at the last look at the free memory.
+    measured_at: usize,
     is_exceeded: bool,
+}
+
+impl Limit {
+    /// Returns the limit after a command has loaded so much. Its reply may need as much again, and other commands take
+    /// from the same memory.
+    fn after(mut self, loaded: usize, free_bytes: impl FnOnce() -> usize) -> Self {
+        if !self.is_exceeded && loaded >= self.measured_at + MEASURED_BYTES {
+            self.measured_at = loaded;
+            if free_bytes() < loaded {
+                self.bytes_max = self.bytes_max.min(loaded - 1);
+            }
+        }
+        self.is_exceeded = loaded > self.bytes_max;
+        self
+    }
+}
+
+static FREE_BYTES: OnceLock<fn() -> usize> = OnceLock::new();
+
+/// Makes commands stop loading when the process is short of memory. `free_bytes` tells how much it can still take.
+pub fn watch_memory(free_bytes: fn() -> usize) {
+    FREE_BYTES.get_or_init(|| free_bytes);
 }
 
 thread_local! {
@@ -66,6 +93,7 @@ pub fn within<T>(bytes_max: usize, read: impl FnOnce() -> T) -> Result<T, LoadsT
     let outer = LIMIT.replace(Some(Limit {
         bytes_max,
         begun_at: loaded_bytes(),
+        measured_at: 0,
         is_exceeded: false,
     }));
     let result = read();
@@ -89,10 +117,9 @@ pub fn check() -> Result<(), LoadsTooMuch> {
 
 /// Asks for permission to read an object or a page.
 pub(crate) fn admit() -> Result<(), LoadsTooMuch> {
-    LIMIT.set(LIMIT.get().map(|limit| Limit {
-        is_exceeded: loaded_bytes() - limit.begun_at > limit.bytes_max,
-        ..limit
-    }));
+    let free_bytes = || FREE_BYTES.get().map_or(usize::MAX, |read| read());
+    let limit = LIMIT.get();
+    LIMIT.set(limit.map(|it| it.after(loaded_bytes() - it.begun_at, free_bytes)));
     check()
 }
 
@@ -114,4 +141,25 @@ pub(crate) fn note_pinned(bytes: usize) {
 #[inline]
 pub fn take_pinned_bytes() -> u64 {
     PINNED_BYTES.take()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_command_stops_below_its_limit_if_the_memory_is_taken() {
+        const MIB: usize = 1 << 20;
+        let limit = Limit {
+            bytes_max: 20 * MIB,
+            begun_at: 0,
+            measured_at: 0,
+            is_exceeded: false,
+        };
+        assert!(!limit.after(MIB / 2, || 0).is_exceeded, "a small command");
+        assert!(!limit.after(5 * MIB, || 6 * MIB).is_exceeded);
+        let stopped = limit.after(5 * MIB, || 4 * MIB);
+        assert!(stopped.is_exceeded && stopped.after(5 * MIB, || 50 * MIB).is_exceeded);
+        assert!(limit.after(21 * MIB, || 50 * MIB).is_exceeded);
+    }
 }

@@ -139,10 +139,16 @@ pub fn load_limits(total: u64, unused: u64) -> LoadLimits {
     }
 }
 
+/// Returns how much more a command may take now. An eighth of the memory is left for code, the kernel and the disk.
+pub fn free_bytes() -> usize {
+    let taken = Resident::read().anonymous_bytes;
+    (AVAILABLE.read().bytes / 8 * 7).saturating_sub(taken) as usize
+}
+
 /// Returns the limit for each of: the loaded scripts, the scripts of `EVAL`, the libraries of functions, and the users.
 /// Those that are stored are in memory several times, and a shard receives each kind in one record.
 pub fn definition_bytes_max() -> usize {
-    (AVAILABLE.read().bytes as usize / 16).min(RECORD_BYTES_MAX / 2)
+    (AVAILABLE.read().bytes as usize / 16).min(RECORD_BYTES_MAX / 4 * 3)
 }
 
 /// Returns the size of the block cache.

@@ -7,6 +7,7 @@
 //! ```
 
 mod by_database;
+mod growth;
 mod locks;
 mod outbox;
 mod overlay;
@@ -24,6 +25,7 @@ use crate::state::server::Server;
 use crate::state::session::{Session, Watches};
 use crate::state::turn::Turn;
 use by_database::ByDatabase;
+use growth::Growth;
 use locks::has_dynamic_keys;
 use outbox::Outgoing;
 use overlay::Overlay;
@@ -40,6 +42,9 @@ use tandem_proto::StoredDatabase;
 use tandem_proto::command::{CommandId, Mode, Rules};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::{Locked, LockedView, StoreError, loading};
+
+/// Number of commands of a transaction between two checks of its memory.
+const STEPS_PER_CHECK: usize = 4;
 
 /// Outcome of an atomic run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -132,6 +137,7 @@ pub(super) fn run(
                 drafts,
                 views,
                 outbox: Vec::new(),
+                growth: Growth::default(),
                 is_transaction,
             };
             let limits = views.iter().map(LockedView::keys_load_bytes_max);
@@ -303,6 +309,7 @@ pub(super) struct AtomicRun<'r, 'q, 'l, 'd> {
     views: &'l [LockedView<'l, 'd>],
     drafts: ByDatabase<Draft<'l>>,
     outbox: Vec<Outgoing>,
+    growth: Growth,
     is_transaction: bool,
 }
 
@@ -335,7 +342,12 @@ impl AtomicRun<'_, '_, '_, '_> {
                 None if step.spec.mode == Mode::Script => {
                     run_script(self, *step, reply)?;
                 }
-                None => self.run_step(*step, reply)?,
+                None => {
+                    if at % STEPS_PER_CHECK == STEPS_PER_CHECK - 1 {
+                        self.check_growth()?;
+                    }
+                    self.run_step(*step, reply)?;
+                }
             }
             if self.is_transaction {
                 self.account(*step, &reply.written()[start..]);
@@ -362,8 +374,16 @@ impl AtomicRun<'_, '_, '_, '_> {
         }
     }
 
+    fn check_growth(&mut self) -> Result<(), Stop> {
+        match self.growth.excess() {
+            Some(bytes) => Err(StoreError::TakesTooMuch { bytes }.into()),
+            None => Ok(()),
+        }
+    }
+
     /// Runs a command for a script, provided that its keys are locked.
     pub(super) fn call(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
+        self.check_growth()?;
         let is_plain = step.spec.mode == Mode::Data
             && !matches!(step.spec.id, CommandId::Copy | CommandId::Move)
             && !has_dynamic_keys(step.spec.id, step.args);

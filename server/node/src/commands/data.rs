@@ -103,7 +103,7 @@ pub(super) fn run(
             let mut draft = view.draft();
             let bytes_max = database.cells.key_load_bytes_max();
             loading::within(bytes_max, || {
-                execute(spec, args, &mut draft, &mut env, reply)
+                execute(spec, args, &mut draft, &mut env, reply);
             })?;
             has_only_repeats = draft.has_only_repeats();
             draft.finish(effects);
@@ -221,7 +221,7 @@ pub(super) fn run_on(
     };
     let bytes_max = view.keys_load_bytes_max();
     loading::within(bytes_max, || {
-        execute(spec, args, &mut draft, &mut env, reply)
+        execute(spec, args, &mut draft, &mut env, reply);
     })?;
     let has_only_repeats = draft.has_only_repeats();
     draft.finish(&mut turn.effects);

@@ -1,7 +1,6 @@
 //! `EVAL`, `FCALL` and their variants. The commands of a script run atomically.
 
 mod background;
-mod growth;
 mod host;
 mod invocation;
 mod run;

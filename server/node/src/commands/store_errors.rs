@@ -38,6 +38,7 @@ pub(super) fn refusal_for(error: &StoreError) -> Refusal {
         StoreError::Moved(_) => Refusal::new(Code::TryAgain, error),
         StoreError::TooLarge { .. }
         | StoreError::LoadsTooMuch(_)
+        | StoreError::TakesTooMuch { .. }
         | StoreError::TooManyKeys { .. } => Refusal::err(error),
         error => {
             tracing::error!(error = error as &dyn std::error::Error, "command failed");

@@ -151,6 +151,7 @@ impl Server {
         server.stats.last_save.store(now, Ordering::Relaxed);
         let directory = server.instance.config.read().dir.clone();
         server.upkeep.compact_requests.load(&directory);
+        tandem_store::loading::watch_memory(memory::free_bytes);
         // Clients can arrive before the first check of the memory.
         let total = memory::total_bytes(server.instance.config.read().maxmemory);
         for database in server.instance.store.opened() {

@@ -1,6 +1,5 @@
 //! Runs the commands of a script.
 
-use super::growth::Growth;
 use crate::commands::admission::{Script, ScriptDenial, UNKNOWN_IN_SCRIPT, admit};
 use crate::commands::atomic::{AtomicRun, Stop};
 use crate::commands::resolve;
@@ -9,7 +8,6 @@ use std::time::Instant;
 use tandem_proto::command::{Chosen, CommandId, Mode, Named};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_script::{Host, LogLevel, Permission};
-use tandem_store::StoreError;
 
 /// The server's side of `redis.call` and the other callbacks of a script.
 pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
@@ -19,7 +17,6 @@ pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
     time: Option<Vec<u8>>,
     /// The last error of a command, which the statistics have not counted yet.
     error: Option<Vec<u8>>,
-    growth: Growth,
     /// Why the script was stopped.
     pub(super) stop: Option<Stop>,
 }
@@ -31,7 +28,6 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             script,
             time: None,
             error: None,
-            growth: Growth::default(),
             stop: None,
         }
     }
@@ -101,11 +97,6 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             server.monitors.show(number, "lua", args);
         }
         let begun = Instant::now();
-        if let Some(bytes) = self.growth.excess(begun) {
-            let bytes = bytes as usize;
-            self.stop = Some(StoreError::TooLarge { bytes }.into());
-            return false;
-        }
         if let Err(stop) = self.run(request, &mut reply) {
             self.stop = Some(stop);
             return false;

@@ -1,16 +1,16 @@
-//! Ends a script whose commands would exhaust the memory of the process.
+//! Ends a script or transaction whose commands would exhaust the memory of the process.
 //!
-//! The writes and messages of a script, and the keys that it has read, stay in memory until it ends.
+//! Its writes and messages, and the keys that it has read, stay in memory until it ends.
 
 use std::time::{Duration, Instant};
 use tandem_instance::base::memory;
 
-/// Interval between two measurements. Shorter scripts are never measured.
-const PERIOD: Duration = Duration::from_millis(10);
+/// Interval between two measurements. Shorter runs are never measured.
+const PERIOD: Duration = Duration::from_millis(2);
 /// Absolute limit of the growth. It suffices for the largest record, even one of very small keys.
 const GROWTH_BYTES_MAX: u64 = 4 << 30;
 
-/// Watches the resident memory of the process while a script runs.
+/// Watches the resident memory of the process during one run.
 #[derive(Debug, Default)]
 pub(super) struct Growth {
     next: Option<Instant>,
@@ -20,7 +20,8 @@ pub(super) struct Growth {
 
 impl Growth {
     /// Returns the growth in bytes if it exceeds the limit.
-    pub(super) fn excess(&mut self, now: Instant) -> Option<u64> {
+    pub(super) fn excess(&mut self) -> Option<u64> {
+        let now = Instant::now();
         if now < *self.next.get_or_insert(now + PERIOD) {
             return None;
         }
@@ -28,7 +29,7 @@ impl Growth {
         self.check(memory::resident_bytes(), memory::available().bytes)
     }
 
-    /// A script may take half of the memory that was free, because its commit needs memory too.
+    /// A run may take half of the memory that was free, because its commit needs memory too.
     fn check(&mut self, resident: u64, available: u64) -> Option<u64> {
         // The size is unknown if no file can be opened.
         let resident = Some(resident).filter(|bytes| *bytes > 0)?;
