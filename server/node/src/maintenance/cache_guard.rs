@@ -29,6 +29,8 @@ pub(super) const BUDGET_PER_KEY: u64 = 128;
 struct Accepted {
     /// Whether `maxdata` has bounded the size, so that only the number of keys was within the budget.
     has_maxdata: bool,
+    /// Whether the user had set neither `maxdata` nor `maxmemory`.
+    is_unbounded: bool,
     /// The budget that the data has been within.
     budget_bytes: u64,
 }
@@ -44,6 +46,12 @@ pub(super) struct Facts {
     pub(super) has_resynced: bool,
     /// The keys at the time when the settings changed, if they have since the last round.
     pub(super) keys_at_change: Option<KeyCounts>,
+}
+
+impl Facts {
+    fn is_unbounded(&self) -> bool {
+        self.maxdata == 0 && self.maxmemory == 0
+    }
 }
 
 /// The size of as many keys as each database had when the measurement began.
@@ -100,6 +108,7 @@ impl<'i> Guard<'i> {
     /// Returns the state of a policy that is set. Measures until `end` at most.
     pub(super) fn review(&mut self, facts: Facts, end: Instant) -> PolicyState {
         let (has_maxdata, budget_bytes) = (facts.maxdata > 0, facts.budget_bytes);
+        let is_unbounded = facts.is_unbounded();
         let known = self.accepted.filter(|it| self.holds(*it, &facts));
         let budget_bytes = match known {
             Some(known) if !has_maxdata => known.budget_bytes.max(budget_bytes),
@@ -119,6 +128,7 @@ impl<'i> Guard<'i> {
         }
         self.accept((state == PolicyState::Active).then_some(Accepted {
             has_maxdata,
+            is_unbounded,
             budget_bytes,
         }));
         state
@@ -134,10 +144,12 @@ impl<'i> Guard<'i> {
             let used_bytes = totals(self.instance.store.selectable()).bytes;
             (accepted.has_maxdata || used_bytes <= bytes) && self.keys() <= bytes / BUDGET_PER_KEY
         };
-        let is_unbounded = facts.maxdata == 0 && facts.maxmemory == 0;
+        let is_unbounded = facts.is_unbounded();
         accepted.has_maxdata == (facts.maxdata > 0)
             // With `maxdata`, a user does not expect a lower budget to delete anything.
             && (!accepted.has_maxdata || accepted.budget_bytes <= facts.budget_bytes)
+            // A first `maxmemory` may be meant as the budget of a database.
+            && (is_unbounded || !accepted.is_unbounded)
             && !facts.has_resynced
             && (!is_unbounded || is_within(with_margin(facts.budget_bytes)))
             && (!facts.is_receiving || is_within(accepted.budget_bytes.saturating_mul(2)))

@@ -370,6 +370,17 @@ fn a_policy_deletes_nothing_of_data_beyond_maxmemory_until_maxdata_is_set() {
 }
 
 #[test]
+fn a_first_maxmemory_after_the_policy_deletes_nothing() {
+    let site = Site::start(&[]);
+    fill(&mut site.client(), "k", 0..3_000, &[]);
+    (site.client()).ok(&["CONFIG", "SET", "maxmemory-policy", "allkeys-lru"]);
+    wait_for_policy(&site, "active");
+    site.client().ok(&["CONFIG", "SET", "maxmemory", "2mb"]);
+    wait_for_policy(&site, "held");
+    assert_eq!(site.client().integer(&["DBSIZE"]), 3_000);
+}
+
+#[test]
 fn a_cache_evicts_when_maxmemory_is_lowered_also_at_a_restart() {
     let mut site = Site::start(&["--maxmemory", "8mb"]);
     fill(&mut site.client(), "k", 0..3_000, &[]);
