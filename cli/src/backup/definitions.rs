@@ -3,7 +3,6 @@
 //! A backup and each chunk have them as of their own time. The edits of the last chunk before the moment, and of the
 //! later ones, lead from there to the moment. Repeating an edit that the chunk includes changes nothing.
 
-use anyhow::Result;
 use tandem_link::backup::{Change, Edit, SavedUsers};
 use tandem_merge::Stamp;
 use tandem_merge::stamp::ms_of;
@@ -11,7 +10,6 @@ use tandem_merge::stamp::ms_of;
 use super::archive::Base;
 use super::chunks::Header;
 use super::time::time_at;
-use super::users;
 use crate::libraries::Libraries;
 
 /// Returns the edits of both, unless some are unknown.
@@ -64,7 +62,7 @@ impl Definitions {
     }
 
     /// Takes the next chunk, up to the one that completes the moment.
-    pub(super) fn advance(&mut self, header: &Header) -> Result<()> {
+    pub(super) fn advance(&mut self, header: &Header) {
         // A backup has the users of its beginning, and the functions of its end.
         let is_after = |ms| (ms..ms_of(self.until)).contains(&header.read_ms);
         let is_before_moment = header.read_ms < ms_of(self.until);
@@ -83,19 +81,16 @@ impl Definitions {
         if is_known || (is_before_moment && header.edits.is_none()) {
             self.edits.clear();
         }
-        if !is_before_moment && header.edits.is_none() && self.differ_from(header)? {
+        if !is_before_moment && header.edits.is_none() && self.differ_from(header) {
             self.changed_ms = Some(header.read_ms);
         }
         self.add_edits(header);
-        Ok(())
     }
 
-    fn differ_from(&self, header: &Header) -> Result<bool> {
-        let own = users::checksum(&self.users)?;
-        Ok(
-            header.functions != self.functions
-                || header.users.as_ref().is_some_and(|it| *it != own),
-        )
+    /// Compares the users themselves, because their checksum depends on the release that has written it.
+    fn differ_from(&self, header: &Header) -> bool {
+        let users = header.changed_users.as_ref();
+        header.functions != self.functions || users.is_some_and(|it| *it != self.users)
     }
 
     /// Takes the edits of a chunk. Those of another master can arrive after the moment.
@@ -145,7 +140,7 @@ impl Definitions {
 }
 
 #[test]
-fn a_change_that_an_earlier_release_has_not_timed_is_a_doubt() -> Result<()> {
+fn a_change_that_an_earlier_release_has_not_timed_is_a_doubt() -> anyhow::Result<()> {
     use serde_json::{from_value, json};
     use tandem_merge::stamp::stamp_of_ms;
 
@@ -158,7 +153,7 @@ fn a_change_that_an_earlier_release_has_not_timed_is_a_doubt() -> Result<()> {
             definitions.advance(&from_value(json!({
                 "since": position, "from": position, "to": position,
                 "read_ms": read_ms, "complete_ms": read_ms, "functions": functions,
-            }))?)?;
+            }))?);
             if read_ms >= moment_ms {
                 break;
             }

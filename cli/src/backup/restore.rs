@@ -80,6 +80,7 @@ pub(crate) async fn run(
         if_missing,
         is_new: false,
         has_skipped: false,
+        has_emptied: false,
     };
     if let Some(mut cluster) = cluster {
         return sharded::restore(&mut cluster, &archive, plan, &mut outcome).await;
@@ -96,8 +97,8 @@ pub(crate) async fn run(
             &progress,
         )
         .await;
-        let is_restored = sent.with_context(|| format!("database {saved} was not restored"))?;
-        outcome.note(&format!("database {number}"), is_restored);
+        let restored = sent.with_context(|| format!("database {saved} was not restored"))?;
+        outcome.note(&format!("database {number}"), restored);
     }
     users::restore(&mut server, &plan.users, outcome.missing_users()).await?;
     // An earlier run may have ended between the last database and the functions.

@@ -184,8 +184,8 @@ pub(super) async fn restore(
             .await
         };
         let sent = cluster.attempt(Goal::Partition(number), work).await;
-        let is_restored = sent.with_context(|| format!("partition {number} was not restored"))?;
-        outcome.note(&format!("partition {number}"), is_restored);
+        let restored = sent.with_context(|| format!("partition {number} was not restored"))?;
+        outcome.note(&format!("partition {number}"), restored);
     }
     users::restore_to_cluster(cluster, &plan.users, outcome.missing_users()).await?;
     let shards = cluster.scope().collect();

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tandem_execute::dump_libraries;
-use tandem_link::backup::{Digest, Head};
+use tandem_link::backup::{Digest, Head, Restored};
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure, call_for_bytes};
 use tandem_operator_core::view::{self, Progress};
 use tandem_proto::Code;
@@ -89,16 +89,21 @@ pub(super) async fn digest(
 }
 
 /// The result of a restore so far.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(super) struct Outcome {
     pub(super) if_missing: bool,
     /// Whether the target lacked anything.
     pub(super) is_new: bool,
     pub(super) has_skipped: bool,
+    /// Whether the target has had a database, and has none of its keys left.
+    pub(super) has_emptied: bool,
 }
 
 impl Outcome {
     /// Reports a database or a partition.
-    pub(super) fn note(&mut self, name: &str, is_restored: bool) {
+    pub(super) fn note(&mut self, name: &str, restored: Restored) {
+        let is_restored = restored == Restored::Completely;
+        self.has_emptied |= restored == Restored::Emptied;
         let how = if is_restored {
             "restored"
         } else {
@@ -110,7 +115,7 @@ impl Outcome {
     }
 
     fn is_useful(&self) -> bool {
-        self.is_new || !self.has_skipped || self.if_missing
+        self.if_missing || (!self.has_emptied && (self.is_new || !self.has_skipped))
     }
 
     /// Decides about the users that the target lacks. A restore that is repeated by mistake must grant no access.
@@ -126,7 +131,8 @@ impl Outcome {
     pub(super) fn ensure_useful(&self) -> Result<()> {
         ensure!(
             self.is_useful(),
-            "nothing was restored: a restore does not undo later writes or deletions; restore into a new server or resource"
+            "nothing was restored where it says skipped: a restore does not undo later writes or deletions; restore \
+             into a new server or resource"
         );
         Ok(())
     }
@@ -177,14 +183,14 @@ pub(super) fn frames<'a>(
         .chain(stream::iter(records).flatten())
 }
 
-/// Sends the [`frames`] of a database. Returns false if the server already has its writes.
+/// Sends the [`frames`] of a database.
 pub(super) async fn send(
     server: &mut Connection,
     archive: &Archive,
     (backup, rest): (&Manifest, Option<Continuation>),
     (saved, number): (u32, u32),
     progress: &Progress,
-) -> Result<bool> {
+) -> Result<Restored> {
     let log = Log::new(&archive.store, &backup.data_set);
     let mut all = pin!(frames((archive, &log), (backup, rest), saved));
     while let Some(bytes) = keep_alive(server, all.try_next()).await? {
@@ -197,7 +203,9 @@ pub(super) async fn send(
             });
             match call_for_bytes(server, &command.to_args()).await?.as_slice() {
                 b"more" => {}
-                reply => return Ok(reply == b"done"),
+                b"done" => return Ok(Restored::Completely),
+                b"emptied" => return Ok(Restored::Emptied),
+                _ => return Ok(Restored::Already),
             }
         }
     }

@@ -354,7 +354,7 @@ impl<'w> Walk<'w> {
             self.offer(&chunk.name, &frames)?;
             reached.join(&header.to);
             complete_ms = complete_ms.max(header.complete_ms);
-            self.definitions.advance(header)?;
+            self.definitions.advance(header);
             if self.goal.map_or(complete_ms >= ms_of(self.until), |goal| {
                 reached.reaches(goal)
             }) {

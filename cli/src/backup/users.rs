@@ -42,9 +42,7 @@ pub(super) async fn save(
     match begun.and_then(|head| head.users.as_ref()) {
         Some(users) if users.is_empty() => {}
         Some(users) => backup.users = Some(archive.put(backup, serde_json::to_vec(users)?).await?),
-        None => view::complain(
-            "warning: the users are not saved; upgrade the server, or allow TANDEM ARCHIVE\n",
-        ),
+        None => view::complain("warning: the users are not saved; allow TANDEM ARCHIVE\n"),
     }
     Ok(())
 }

@@ -87,6 +87,8 @@ fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()
     ask::<()>(b, "FCALL fill 1 other")?;
     ask::<()>(a, "FLUSHALL")?;
     succeeds(a, &format!("restore {store} --if-missing"))?;
+    fails(a, &format!("restore {store}"), "nothing was restored")?;
+    ask::<()>(a, "FUNCTION FLUSH")?;
     fails(a, &format!("restore {store}"), "nothing was restored")
 }
 

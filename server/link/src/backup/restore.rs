@@ -23,6 +23,8 @@ pub enum Restored {
     Completely,
     /// The database already holds the writes in the backup, so nothing is restored.
     Already,
+    /// Like [`Self::Already`], but later writes have removed all its keys.
+    Emptied,
 }
 
 /// Returns a connected cluster that a backup with these records must not reach.
@@ -167,7 +169,13 @@ impl Restore {
         saved.join(&self.archived);
         let (missing, all) = (here.lacks(&saved), Frontier::nothing().lacks(&saved));
         if missing == 0 && all > 0 {
-            return Ok(Restored::Already);
+            let is_emptied =
+                saved.lacks(&here) > 0 && self.database.cells.reported_counts().keys == 0;
+            return Ok(if is_emptied {
+                Restored::Emptied
+            } else {
+                Restored::Already
+            });
         }
         if missing < all || self.database.cells.reported_counts().keys > 0 {
             return Err(BackupError::InUse(self.database.number));

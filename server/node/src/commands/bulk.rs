@@ -147,6 +147,7 @@ fn answer(
                 .write(instance, saved_database, db, &piece)?
             {
                 Restored::Partly => reply.bulk(b"more"),
+                Restored::Emptied => reply.bulk(b"emptied"),
                 Restored::Already => {
                     await_majority(server, database(instance, db)?)?;
                     reply.bulk(b"present");

@@ -211,7 +211,7 @@ impl Transfer {
         match restored {
             Restored::Partly => *self = Self::Restore(stay, restore),
             Restored::Completely => tracing::info!(database = number, "backup restored"),
-            Restored::Already => {}
+            Restored::Already | Restored::Emptied => {}
         }
         Ok(restored)
     }
