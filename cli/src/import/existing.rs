@@ -1,17 +1,19 @@
 //! Makes sure that an import replaces nothing that its target has.
 //!
 //! The target may have a key of a file with the same value, which is then skipped. An interrupted import has also left
-//! the first commands of one key on each master, and nothing after them. That key is written again.
+//! the first elements of one collection on each master, and nothing after them. That key is written again. A whole value
+//! without its expiry time, or a stream without a group, is more likely the work of a client.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use sha2::{Digest as _, Sha256};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_execute::{KeyCommand, RdbKey, normalized_json};
 use tandem_merge::Kind;
 use tandem_node::import::file::{Snapshot, Step};
 use tandem_operator_core::instance_client::Endpoint;
+use tandem_proto::Code;
 use tandem_proto::shards::slot_of;
 use tokio::runtime::Handle;
 
@@ -50,19 +52,27 @@ impl Present {
 struct Value {
     kind: Option<Kind>,
     digest: Digest,
-    /// The digest after each command.
+    /// The digest after each command that adds elements.
     stages: Vec<u128>,
 }
 
 impl Value {
     fn add(&mut self, command: KeyCommand) {
+        let adds_elements = matches!(
+            command.name,
+            "RPUSH" | "SADD" | "HSET" | "ZADD" | "XADD" | "BF.LOADCHUNK"
+        );
         if let Some((kind, parts)) = parts_of(command) {
             self.kind = Some(kind);
             for part in &parts {
                 self.digest.add(part);
             }
-            self.stages.push(self.digest.clone().finish());
+            self.stages.extend(adds_elements.then(|| self.whole()));
         }
+    }
+
+    fn whole(&self) -> u128 {
+        self.digest.clone().finish()
     }
 }
 
@@ -147,11 +157,11 @@ impl Check {
             self.taken
                 .extend(passed.map(|it| it.escape_ascii().to_string()));
         }
-        if value.stages.last() == Some(&summary.digest)
-            && summary.expires_at_ms.abs_diff(expiry_ms) <= tolerance_ms
-        {
+        let is_whole = value.whole() == summary.digest;
+        if is_whole && summary.expires_at_ms.abs_diff(expiry_ms) <= tolerance_ms {
             self.present.0.insert(Present::id(&key));
-        } else if summary.expires_at_ms == i64::MAX
+        } else if !is_whole
+            && summary.expires_at_ms == i64::MAX
             && value.stages.contains(&summary.digest)
             && self.begun.len() < self.target.sample_slots().len()
         {
@@ -185,8 +195,12 @@ pub(crate) async fn check(
     let place = Place::at(endpoint, PASSWORD_VARIABLE);
     let mut target = Remote::open(&place).await?;
     let used = other_databases(&mut target, &[].into()).await?;
-    let libraries = in_reply(&target.call(&LIST).await?).unwrap_or_default();
-    if libraries.is_empty() && used.as_ref().is_some_and(|it| it.first().is_none()) {
+    let listed = target.call(&LIST).await?;
+    let may_list = listed.to_refusal().is_none_or(|it| it.code != Code::NoPerm);
+    let libraries = in_reply(&listed).unwrap_or_default();
+    let is_empty = used.as_ref().is_some_and(|it| it.first().is_none());
+    let are_several = snapshots.len() > 1;
+    if may_list && libraries.is_empty() && is_empty && !are_several {
         return Ok(Present::default());
     }
     let mut check = Check {
@@ -201,6 +215,7 @@ pub(crate) async fn check(
         used.as_ref().is_none_or(|it| it.contains(&key.database)) && wanted(slot_of(&key.name))
     };
     let (runtime, mut value) = (Handle::current(), Value::default());
+    let mut in_files = HashMap::new();
     let mut visit = |step: Step<'_>| {
         let is_due = matches!(step, Step::Select(_)) || check.batch.len() >= BATCH_KEYS;
         if is_due {
@@ -208,15 +223,30 @@ pub(crate) async fn check(
         }
         match step {
             Step::Library(code) => {
+                ensure!(
+                    may_list,
+                    "the user may not run FUNCTION LIST, so a library could be replaced unnoticed; allow it, or {remedy}"
+                );
                 let name =
                     name_of(code).filter(|it| libraries.get(it).is_some_and(|own| own != code));
                 check
                     .taken
                     .extend(name.map(|it| format!("the library {}", it.escape_ascii())));
             }
-            Step::Write(key, command) if is_used(key) => value.add(command),
-            Step::End(key) if is_used(key) => {
-                check.batch.push((key.clone(), std::mem::take(&mut value)));
+            Step::Write(key, command) if are_several || is_used(key) => value.add(command),
+            Step::End(key) if are_several || is_used(key) => {
+                let value = std::mem::take(&mut value);
+                if are_several {
+                    let content = (value.whole(), key.expiry_ms);
+                    ensure!(
+                        *in_files.entry(Present::id(key)).or_insert(content) == content,
+                        "the files have different values of {}; add --replace to keep the last",
+                        key.name.escape_ascii()
+                    );
+                }
+                if is_used(key) {
+                    check.batch.push((key.clone(), value));
+                }
             }
             Step::Select(_) | Step::Write(..) | Step::End(_) => {}
         }

@@ -30,6 +30,7 @@ impl Product {
 }
 
 #[derive(Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Dialect {
     pub(crate) product: Product,
     /// Whether it has `PEXPIRETIME`. Otherwise, expiry times are estimated from `PTTL`.

@@ -139,7 +139,7 @@ fn changes_that_tracking_does_not_report_arrive() -> Result<()> {
         ("SWAPDB 0 1", "DBSIZE"),
     ] {
         let target = Server::start(&[])?;
-        let copying = Copying::start(source, &target, &["--follow"])?;
+        let copying = Copying::start(source, &target, &["--follow", "--database", "0"])?;
         copying.wait_for(CAUGHT_UP)?;
         ask::<()>(source, change)?;
         copying.process.signal(Signal::INT)?;

@@ -143,7 +143,7 @@ fn a_source_that_refuses_info_is_not_taken_for_a_whole_master() -> Result<()> {
             1,
             "refuses HPEXPIRETIME",
         ),
-        (&[], 0, "unknown whether other databases"),
+        (&[], 0, "the source refuses INFO"),
     ] {
         let (redis, target) = (Redis::start_current(options), Server::start(&[])?);
         let source = Instance::at(redis.port);

@@ -128,6 +128,29 @@ fn an_import_completes_an_earlier_one_and_replaces_nothing_else() -> Result<()> 
 }
 
 #[test]
+fn an_import_undoes_no_change_that_looks_like_its_interruption() -> Result<()> {
+    let _story = Story::begin();
+    let servers = [Server::start(&[])?, Server::start(&[])?];
+    let [source, target] = servers.each_ref().map(Server::instance);
+    let files = ["1.rdb", "2.rdb"].map(|it| servers[0].directory().join(it).display().to_string());
+    for (value, file) in ["one", "two"].iter().zip(&files) {
+        ask::<()>(source, &format!("SET session {value} EX 1000"))?;
+        succeeds(source, &format!("export {file}"))?;
+    }
+    fails(
+        target,
+        &format!("import {}", files.join(" ")),
+        "different values of session",
+    )?;
+    let import = format!("import {}", files[0]);
+    succeeds(target, &import)?;
+    ask::<()>(target, "PERSIST session")?;
+    fails(target, &import, "session")?;
+    ensure!(ask::<i64>(target, "TTL session")? == -1);
+    Ok(())
+}
+
+#[test]
 fn an_export_replaces_a_file_only_on_request() -> Result<()> {
     let (_story, server) = (Story::begin(), Server::start(&[])?);
     let file = server.directory().join("dump.rdb");
