@@ -176,6 +176,10 @@ impl Selector {
         self.channels == [b"*"]
     }
 
+    pub(crate) fn may_use_all_keys(&self, named: Named, args: &[&[u8]]) -> bool {
+        self.commands.allows(named, args) && self.has_all_keys(BOTH)
+    }
+
     pub(crate) fn is_unrestricted(&self) -> bool {
         self.has_all_keys(BOTH) && self.has_all_channels() && self.commands.allows_all()
     }

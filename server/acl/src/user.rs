@@ -204,6 +204,12 @@ impl User {
         Err(closest)
     }
 
+    /// Whether a command may read and write every key.
+    pub fn may_use_all_keys(&self, named: Named, args: &[&[u8]]) -> bool {
+        let mut selectors = self.selectors.iter();
+        selectors.any(|one| one.may_use_all_keys(named, args))
+    }
+
     /// Whether a command may show the content of a key that is not among its arguments.
     pub fn may_read(&self, named: Named, args: &[&[u8]], key: &[u8]) -> bool {
         let mut selectors = self.selectors.iter();

@@ -464,10 +464,16 @@ impl Config {
             };
         }
         LinkSecrets {
-            given: self.masterauth.iter().cloned().collect(),
+            given: self.given_password().into_iter().collect(),
             taken: self.passwords().cloned().collect(),
             is_mutual: false,
         }
+    }
+
+    /// Returns the password for other instances. The nodes of a hub share theirs.
+    pub fn given_password(&self) -> Option<Secret> {
+        let shared = self.requirepass.as_ref().filter(|_| self.hub);
+        self.masterauth.as_ref().or(shared).cloned()
     }
 
     /// Whether clients can connect over TCP only with TLS.
@@ -511,8 +517,9 @@ impl Config {
     /// Returns the arguments of `AUTH` for the client port of another server; none without a password.
     pub fn master_credentials(&self) -> Vec<Secret> {
         let user = self.masteruser.as_deref().and_then(Secret::new);
-        let user = user.filter(|_| self.masterauth.is_some());
-        user.into_iter().chain(self.masterauth.clone()).collect()
+        let password = self.given_password();
+        let user = user.filter(|_| password.is_some());
+        user.into_iter().chain(password).collect()
     }
 
     /// Lowers `maxclients` to what the limit of open files allows, as Redis does at start. `CONFIG

@@ -1,5 +1,6 @@
 //! The commands of the hub: those for administrators, with the replies of `pika_hub`, and `NODE` for the other nodes.
 
+use crate::config::{PROTECTION, UNPROTECTED};
 use crate::config::{address, parse_address};
 use crate::node::Node;
 use crate::registry::{Member, Outcome, not_found};
@@ -107,10 +108,16 @@ async fn change(node: &Node, name: &str, args: &[&str]) -> Outcome {
         }
         ("copy", [source, id, host, port, rest @ ..]) => {
             let source = number("src_server_id", source)?;
-            topology::copy(node, source, new_id(node, id)?, member(host, port, rest)?).await
+            topology::copy(
+                node,
+                source,
+                new_id(node, id)?,
+                member(node, host, port, rest)?,
+            )
+            .await
         }
         ("add", [id, host, port, rest @ ..]) => {
-            topology::add(node, new_id(node, id)?, member(host, port, rest)?).await
+            topology::add(node, new_id(node, id)?, member(node, host, port, rest)?).await
         }
         ("add", [at]) => {
             let added = match address(at) {
@@ -151,8 +158,11 @@ fn target(host: &str, port: &str) -> Result<Address, Refusal> {
     parse_address(host, port).ok_or_else(|| Refusal::err("give the address as HOST PORT"))
 }
 
-fn member(host: &str, port: &str, password: &[&str]) -> Result<Member, Refusal> {
+fn member(node: &Node, host: &str, port: &str, password: &[&str]) -> Result<Member, Refusal> {
     let password = password.first();
     let password = password.and_then(|password| Secret::new(password));
+    if password.is_some() && node.instance.config.read().requirepass.is_none() {
+        return Err(Refusal::err(format!("{UNPROTECTED}; {PROTECTION}")));
+    }
     Ok(Member::new(target(host, port)?, password))
 }

@@ -65,6 +65,10 @@ pub struct Rolling {
     pub age_max: Option<Duration>,
 }
 
+/// The refusal of a member that is better protected than the hub, which would hold its data and its password.
+pub(crate) const UNPROTECTED: &str = "a member has a password, and the hub has none";
+pub(crate) const PROTECTION: &str = "set the same `requirepass` on all nodes of the hub";
+
 /// Server settings that come from keys of `pika_hub`.
 struct ServerSettings {
     on_lost_place: OnLostPlace,
@@ -118,7 +122,13 @@ impl HubConfig {
             server.warnings.push(warning.to_owned());
         }
         server.dir = hub.path.join("data");
-        server.masterauth.clone_from(&server.requirepass);
+        if server.requirepass.is_none() && hub.members.values().any(|it| it.password.is_some()) {
+            return Err(ConfigError::Combination {
+                origin: tandem_config::Origin::Default,
+                problem: UNPROTECTED.to_owned(),
+                remedy: PROTECTION.to_owned(),
+            });
+        }
         if server.bind.is_empty() {
             server.bind = bind(&hub.address.host);
         }
@@ -316,7 +326,7 @@ mod tests {
         assert_eq!(server.logfile, Some("/var/log/tandem-hub.log".into()));
         assert_eq!(server.on_lost_place, OnLostPlace::Merge);
         assert_eq!(server.loglevel, LogLevel::Warning);
-        assert_eq!(server.masterauth, Secret::new("word"));
+        assert_eq!(server.given_password(), Secret::new("word"));
         assert!(server.hub);
         assert!(server.daemonize);
         assert_eq!(
@@ -342,6 +352,10 @@ mod tests {
             (
                 "pika-servers : 10.0.0.1:9221:0:word",
                 "`pika-servers` cannot be `10.0.0.1:9221:0`; give HOST:PORT:SERVER_ID",
+            ),
+            (
+                "pika-servers : 10.0.0.1:9221:1:word",
+                "set the same `requirepass`",
             ),
             ("sdk-prt : 1", "is not a configuration key"),
         ];

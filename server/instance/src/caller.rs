@@ -142,7 +142,7 @@ impl Caller {
         if own_password.is_none() && log_in_as_user(instance, connection, timeout).await? {
             return connection.call(args, timeout).await;
         }
-        let password = own_password.or_else(|| instance.config.read().masterauth.clone());
+        let password = own_password.or_else(|| instance.config.read().given_password());
         let password = password.as_ref().map(Secret::expose);
         connection.call_with_password(password, args, timeout).await
     }

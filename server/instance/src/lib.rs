@@ -23,6 +23,8 @@ mod directory;
 mod earlier;
 mod elections;
 mod filling;
+mod first_copy;
+pub mod first_copy_state;
 pub mod freshness;
 mod group_lag;
 mod home;

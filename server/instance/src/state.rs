@@ -9,6 +9,7 @@ use crate::base::tls::Tls;
 use crate::catalog::StoredCatalog;
 use crate::clock::InstanceClock;
 use crate::elections::Elections;
+use crate::first_copy_state::FirstCopy;
 use crate::freshness::Freshness;
 use crate::identity::{Meta, MetaFile, Peer, StoredRole, Target};
 use crate::import_state::Import;
@@ -48,6 +49,7 @@ pub struct Instance {
     pub started: Instant,
     /// State of an import from Redis.
     pub import: Import,
+    pub first_copy: FirstCopy,
     pub succession: Succession,
     pub clock: InstanceClock,
     /// Memory pressure, which throttles writers.
@@ -175,6 +177,7 @@ impl Instance {
             config: RwLock::new(config),
             started: Instant::now(),
             import: Import::default(),
+            first_copy: FirstCopy::default(),
             succession: Succession::default(),
             clock,
             pressure: Pressure::default(),
@@ -221,7 +224,7 @@ impl Instance {
     /// Returns the password for another instance: that of the peer at this address, or `masterauth`.
     pub fn password_of(&self, target: &Target) -> Option<Secret> {
         let of_peer = self.peer_password(target);
-        of_peer.or_else(|| self.config.read().masterauth.clone())
+        of_peer.or_else(|| self.config.read().given_password())
     }
 
     /// Returns the password of the peer at this address, if it has its own.

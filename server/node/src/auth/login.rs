@@ -48,13 +48,13 @@ fn check_password(
     is_valid.then_some(account)
 }
 
-/// Returns the users that may link an instance to another one, and so can reach all data.
+/// Returns the users that may link an instance to another one, and may use all keys.
 pub(crate) fn administrators(users: &Users) -> Vec<Administrator> {
     const COMMAND: [&[u8]; 2] = [b"TANDEM", b"PEERS"];
     let named = Named::of(CommandId::Tandem.spec(), &COMMAND);
     let in_effect = users.all().into_iter();
     let in_effect = in_effect.filter_map(|it| users.find(it.name.as_bytes()));
-    let permitted = in_effect.filter(|it| it.user.check(named, &COMMAND).is_ok());
+    let permitted = in_effect.filter(|it| it.user.may_use_all_keys(named, &COMMAND));
     let describe = |account: Arc<Account>| Administrator {
         name: account.name.clone(),
         hashes: account.user.accepted_hashes().to_vec(),

@@ -35,6 +35,16 @@ fn staleness(instance: &Instance) -> Option<String> {
     if let Some(wait) = instance.freshness.wait() {
         return Some(format!("it is not current ({wait})"));
     }
+    if let Some(marker) = instance.import.marker() {
+        let source = marker.source;
+        // Only the importing instance knows whether it is connected.
+        if !instance.is_writable() || marker.server_id != instance.meta().server_id {
+            return Some(format!("another instance imports from {source}"));
+        }
+        if instance.import.progress.lock().phase != Phase::Streaming {
+            return Some(format!("its import is not connected to {source}"));
+        }
+    }
     let begun_ms = now().uptime_ms;
     while !instance.is_writable() {
         let (meta, now) = (instance.meta(), now());
@@ -56,8 +66,5 @@ fn staleness(instance: &Instance) -> Option<String> {
             None => return Some("it has not received all data since its start".to_owned()),
         }
     }
-    let marker = instance.import.marker()?;
-    let is_own = marker.server_id == instance.meta().server_id;
-    (is_own && instance.import.progress.lock().phase != Phase::Streaming)
-        .then(|| format!("its import is not connected to {}", marker.source))
+    None
 }

@@ -70,7 +70,8 @@ fn every_kind_of_password_protects_the_link_port() {
 #[test]
 fn only_a_user_with_full_access_admits_a_link_and_only_while_it_exists() {
     let users = "--user default on nopass ~* +@all -@admin --user root on >root ~* +@all \
-                 --user app on >app ~* +@all -@admin --user gone off >gone ~* +@all";
+                 --user app on >app ~* +@all -@admin --user gone off >gone ~* +@all \
+                 --user shop on >shop ~shop:* +@all";
     let primary = Site::start(&Vec::from_iter(users.split(' ')));
     let mut client = primary.client();
     client.expect(&[
@@ -78,7 +79,7 @@ fn only_a_user_with_full_access_admits_a_link_and_only_while_it_exists() {
         ("SET card private", "OK"),
         (&format!("ACL SETUSER copier {ADMIN}"), "OK"),
     ]);
-    for password in ["", "app", "gone"] {
+    for password in ["", "app", "gone", "shop"] {
         let replica = replica_of(primary.port, &["--masterauth", password]);
         wait_for_refusal(&replica, "wrong password");
     }
@@ -86,6 +87,29 @@ fn only_a_user_with_full_access_admits_a_link_and_only_while_it_exists() {
     wait_for_card(&replica);
     assert_eq!(client.integer(&["ACL", "DELUSER", "copier"]), 1);
     client.wait_for_info("replication", "connected_slaves", "0");
+}
+
+#[test]
+fn a_secret_that_is_set_later_encrypts_the_open_link() {
+    let (primary, line) = (Site::start(&[]), free_port());
+    let taps = [0, LINK_PORT_OFFSET].map(|by| listen_in(line + by, primary.port + by));
+    let [replica, stranger] = [line, primary.port].map(|port| replica_of(port, &[]));
+    for site in [&replica, &stranger] {
+        wait_for_link(site);
+    }
+    for site in [&replica, &primary] {
+        (site.client()).ok(&["CONFIG", "SET", "link-secret", "right"]);
+    }
+    wait_for_refusal(&stranger, "link-secret");
+    let mut round = 0;
+    until("a value passes unseen", || {
+        round += 1;
+        let value = format!("private-{round}");
+        primary.client().ok(&["SET", "later", &value]);
+        replica.client().wait_for_value("later", &value);
+        let passed = taps[1].1.lock().expect("whole");
+        !String::from_utf8_lossy(&passed).contains(&value)
+    });
 }
 
 #[test]

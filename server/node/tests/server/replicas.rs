@@ -104,6 +104,26 @@ fn a_promoted_replica_keeps_the_data_and_writes() {
 }
 
 #[test]
+fn a_new_replica_shows_no_part_of_the_history() {
+    let primary = Site::start(&[]);
+    let mut client = primary.client();
+    client.ok(&["SET", "revoked", "token"]);
+    let fill = "for n = 1, 100 do redis.call('SET', ARGV[1] .. ':' .. n, n) end return 1";
+    for round in 0..300 {
+        client.integer(&["EVAL", fill, "0", &round.to_string()]);
+    }
+    client.integer(&["DEL", "revoked"]);
+    let replica = Site::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
+    let mut reader = replica.client();
+    until("the replica has all keys", || {
+        assert!(!reader.line("GET revoked").contains("token"));
+        let count = reader.call(&["DBSIZE"]).as_integer();
+        assert!(matches!(count, None | Some(0 | 30_000)), "{count:?}");
+        count == Some(30_000)
+    });
+}
+
+#[test]
 fn saves_answer_as_tools_expect() {
     let site = Site::start(&[]);
     let mut client = site.client();

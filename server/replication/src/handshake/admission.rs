@@ -23,8 +23,8 @@ const PROOF_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest hello in bytes, and its timeout. Like the welcome, it lists every origin of every database.
 const HELLO_BYTES_MAX: usize = FRAME_BYTES_MAX;
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
-/// Interval at which the user of a connection is looked up again.
-const USER_PERIOD: Duration = Duration::from_secs(1);
+/// Interval at which the access of a connection is checked again.
+const ACCESS_PERIOD: Duration = Duration::from_secs(1);
 
 /// The purpose of a connection.
 pub(crate) enum Purpose {
@@ -36,8 +36,17 @@ pub(crate) enum Purpose {
 /// A receiver that was let in.
 pub(crate) struct Admitted {
     pub(crate) purpose: Purpose,
-    /// The user whose password it has given, unless it has proved a secret of the configuration.
-    pub(crate) user: Option<String>,
+    pub(crate) access: Access,
+}
+
+/// The reason why a receiver was let in.
+pub(crate) enum Access {
+    /// The port needed nothing.
+    Open,
+    /// It has proved a secret of the configuration.
+    Secret,
+    /// It has given the password of this user.
+    User(String),
 }
 
 /// The credentials that the link port accepts at present.
@@ -60,15 +69,15 @@ pub(crate) async fn accept(
     let accepted = Credentials::new(shared, settings);
     let proving = async {
         let admitting = Box::pin(accepted.admit(shared, socket, address));
-        let (socket, user) = within(PROOF_TIMEOUT, admitting).await??;
-        if user.as_ref().is_err_and(|it| it.code == RefuseCode::Auth) {
+        let (socket, access) = within(PROOF_TIMEOUT, admitting).await??;
+        if access.as_ref().is_err_and(|it| it.code == RefuseCode::Auth) {
             sleep(shared.clients.note_failed_login(address)).await;
         }
-        Ok::<_, WireError>((socket, user))
+        Ok::<_, WireError>((socket, access))
     };
-    let (mut socket, user) = permit.hold(proving).await.ok_or_else(replaced)??;
-    let user = match user {
-        Ok(user) => user,
+    let (mut socket, access) = permit.hold(proving).await.ok_or_else(replaced)??;
+    let access = match access {
+        Ok(access) => access,
         Err(refusal) => return Ok((socket, Err(refusal))),
     };
     if accepted.needs_secret() {
@@ -76,21 +85,22 @@ pub(crate) async fn accept(
     }
     let reading = within(HELLO_TIMEOUT, read_purpose(&mut socket));
     let purpose = permit.hold(reading).await.ok_or_else(replaced)???;
-    Ok((socket, Ok(Admitted { purpose, user })))
+    Ok((socket, Ok(Admitted { purpose, access })))
 }
 
-/// Resolves when the user of a connection is deleted, or has lost its full access.
-pub(crate) async fn until_revoked(shared: &Shared, user: Option<String>) {
-    let Some(user) = user else {
-        return std::future::pending().await;
+/// Resolves when a connection has to be admitted again.
+pub(crate) async fn until_revoked(shared: &Shared, access: Access) {
+    let is_revoked = || match &access {
+        // As in Redis, a password alone ends no link. With `masterauth` or `link-secret` here, the others have one too.
+        Access::Open => {
+            let settings = shared.settings();
+            !settings.secrets.given.is_empty() && Credentials::new(shared, &settings).needs_secret()
+        }
+        Access::Secret => false,
+        Access::User(name) => !(shared.clients.administrators().iter()).any(|it| it.name == *name),
     };
-    while shared
-        .clients
-        .administrators()
-        .iter()
-        .any(|it| it.name == user)
-    {
-        sleep(USER_PERIOD).await;
+    while !is_revoked() {
+        sleep(ACCESS_PERIOD).await;
     }
 }
 
@@ -127,13 +137,13 @@ impl<'s> Credentials<'s> {
         !is_open || !self.settings.secrets.taken.is_empty()
     }
 
-    /// Runs the exchange up to the source's proof. Returns the user whose password the receiver has given.
+    /// Runs the exchange up to the source's proof.
     async fn admit(
         &self,
         shared: &Shared,
         mut socket: Socket,
         address: SocketAddr,
-    ) -> Result<(Socket, Result<Option<String>, Refusal>), WireError> {
+    ) -> Result<(Socket, Result<Access, Refusal>), WireError> {
         let mut frame = Vec::new();
         read_frame(&mut socket, &mut frame, OPENING_BYTES_MAX, PROOF_TIMEOUT).await?;
         let greeting = Greeting::decode(&frame)?;
@@ -156,15 +166,15 @@ impl<'s> Credentials<'s> {
             challenge,
             binding,
         };
-        let user = self.check_proofs(&mut socket, &said).await?;
-        Ok((socket, user))
+        let access = self.check_proofs(&mut socket, &said).await?;
+        Ok((socket, access))
     }
 
     async fn check_proofs(
         &self,
         socket: &mut Socket,
         said: &Transcript,
-    ) -> Result<Result<Option<String>, Refusal>, WireError> {
+    ) -> Result<Result<Access, Refusal>, WireError> {
         let mut frame = Vec::new();
         read_frame(socket, &mut frame, PROOF_BYTES_MAX, PROOF_TIMEOUT).await?;
         let Message::Proofs(proofs) = Message::decode(&frame)? else {
@@ -176,7 +186,12 @@ impl<'s> Credentials<'s> {
         let secret = said.shared_secret(taken.map(|it| it.expose().as_bytes()), &proofs);
         if secret.is_some() || !said.challenge.is_required {
             write_message(socket, &proved(secret), PROOF_TIMEOUT).await?;
-            return Ok(Ok(None));
+            let is_open = !said.challenge.is_required;
+            return Ok(Ok(if is_open {
+                Access::Open
+            } else {
+                Access::Secret
+            }));
         }
         let user = self.administrators.iter().find_map(|user| {
             let hashes = user.hashes.iter().map(String::as_bytes);
@@ -192,7 +207,7 @@ impl<'s> Credentials<'s> {
             Message::Password(given) if password_hash(given.expose().as_bytes()).as_bytes() == hash
         );
         Ok(is_right
-            .then(|| Some(name.clone()))
+            .then(|| Access::User(name.clone()))
             .ok_or_else(|| self.wrong_secret()))
     }
 
@@ -201,7 +216,7 @@ impl<'s> Credentials<'s> {
             "wrong or no `link-secret`; set the same one on both sides"
         } else {
             "wrong password; set `masterauth` of the receiver to the source's `requirepass` or to the password of \
-             a user who may run TANDEM there, or set the same `link-secret` on both sides"
+             a user who may run TANDEM and use all keys there, or set the same `link-secret` on both sides"
         };
         Refusal::new(RefuseCode::Auth, text)
     }

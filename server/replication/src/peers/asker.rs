@@ -135,7 +135,13 @@ impl<'s> Asker<'s> {
 
     /// Whether the instances rely on the secret of their links alone.
     fn lacks_login(&self) -> bool {
-        let has_password = self.shared.instance.config.read().masterauth.is_some();
+        let has_password = self
+            .shared
+            .instance
+            .config
+            .read()
+            .given_password()
+            .is_some();
         !has_password && self.shared.clients.needs_login()
     }
 

@@ -95,7 +95,7 @@ async fn serve(
     let socket = begun.map_err(|_| WireError::Silent(TLS_TIMEOUT))??;
     let (mut socket, admitted) =
         admission::accept(shared, &settings, socket, address, &mut permit).await?;
-    let Admitted { purpose, user } = match admitted {
+    let Admitted { purpose, access } = match admitted {
         Ok(admitted) => admitted,
         Err(refusal) => return refuse(shared, &mut socket, address, refusal).await,
     };
@@ -120,8 +120,8 @@ async fn serve(
     };
     tokio::select! {
         served = serving => served,
-        () = admission::until_revoked(shared, user) => {
-            tracing::info!(%address, "link closed, because its user has lost access");
+        () = admission::until_revoked(shared, access) => {
+            tracing::info!(%address, "link closed, because the credentials have changed");
             Ok(())
         }
     }

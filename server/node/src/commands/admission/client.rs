@@ -15,6 +15,7 @@ use crate::state::clients::Access;
 use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 use tandem_instance::freshness::Service;
 use tandem_instance::patience::Stake;
 use tandem_link::quorum::Gate;
@@ -83,6 +84,9 @@ impl Caller for Client {
         }
         if context.server.instance.service() != Service::Open {
             check_return(context.server, spec)?;
+        }
+        if context.server.instance.first_copy.is_begun() {
+            check_first_copy(context.server, request)?;
         }
         resolve::route(context, request)?;
         if waits_for_subscribers(context, spec) {
@@ -179,6 +183,27 @@ fn check_return(server: &Server, spec: &CommandSpec) -> Result<(), Denial> {
         }
         // Without a reason, the service is about to open.
         (Service::Delayed | Service::Refused, _) => Err(Denial::Postponed),
+    }
+}
+
+/// Delays or refuses a read on a new replica that has only a part of the data.
+#[cold]
+fn check_first_copy(server: &Server, request: Request<'_>) -> Result<(), Denial> {
+    /// Most copies from the log are over before clients get an error.
+    const DELAY_MAX: Duration = Duration::from_secs(2);
+    let spec = request.spec();
+    let reads = spec.shows_data(request.args) && !spec.flags.contains(Flags::STALE);
+    if !(reads || spec.runs_script()) || spec.is_write() {
+        return Ok(());
+    }
+    match server.instance.time_in_first_copy() {
+        None => Ok(()),
+        Some(time) if time < DELAY_MAX => Err(Denial::Postponed),
+        Some(_) => Err(Refusal::fixed(
+            Code::Loading,
+            "this replica has not received all data yet; read from the primary",
+        )
+        .into()),
     }
 }
 

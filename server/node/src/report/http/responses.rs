@@ -159,6 +159,9 @@ fn readiness(subject: &Subject) -> Result<&'static str, String> {
             if let Some(reason) = instance.describe_discard() {
                 return Err(reason);
             }
+            if instance.time_in_first_copy().is_some() {
+                return Err("it has not received all data yet".to_owned());
+            }
             if server.is_stale() {
                 return Err(
                     "the primary is unreachable and replica-serve-stale-data is \

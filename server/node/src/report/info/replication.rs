@@ -89,7 +89,8 @@ fn about_link(
     field(out, "master_link_status", if up { "up" } else { "down" });
     let timeout = idle_ms.map_or(-1, |ms| (ms / 1000) as i64);
     field(out, "master_last_io_seconds_ago", timeout);
-    let syncing = state == Some(LinkState::FullResync);
+    let syncing =
+        state == Some(LinkState::FullResync) || server.instance.time_in_first_copy().is_some();
     field(out, "master_sync_in_progress", u8::from(syncing));
     if let Some(transfer) = link.and_then(|link| link.transfer) {
         field(out, "master_sync_total_bytes", transfer.total_bytes);
