@@ -128,7 +128,7 @@ pub(crate) fn is_working(status: &InstanceStatus) -> bool {
 /// Returns the status of a server, with old origins summarised.
 pub(crate) async fn short_status(server: &mut Connection) -> Result<InstanceStatus> {
     let json = call_for_bytes(server, &AdminCommand::Status.to_args()).await?;
-    Ok(serde_json::from_slice(&json)?)
+    Ok(InstanceStatus::parse(&json)?)
 }
 
 async fn ask(endpoint: &Endpoint) -> Option<InstanceStatus> {

@@ -7,13 +7,17 @@ use std::time::Instant;
 use serde::Serialize;
 use serde_json::json;
 use tandem_proto::admin::{AdminCommand, Context, ShardsCommand};
+use tandem_proto::previous::True;
 use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, ShardStatus};
 use tandem_proto::status::{
-    DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, ReceiverStatus, Role, VvRow,
+    ConflictsStatus, DatabaseStatus, InstanceStatus, LevelStatus, LinkKind, LinkState, LinkStatus,
+    ReceiverStatus, Role, VvRow,
 };
-use tandem_proto::{Epoch, InstanceId, ServerId, StoredDatabase};
+use tandem_proto::{Address, Epoch, InstanceId, ServerId, StoredDatabase};
 
 const PORT: u16 = 6379;
+/// The level of a data set in which only this release runs.
+const LEVEL: u32 = 4;
 /// Interval of the heartbeats on an idle link.
 const PING_MS: u64 = 1000;
 /// Number of records that each new origin starts with.
@@ -45,6 +49,8 @@ struct Instance {
     source: Option<IpAddr>,
     peer: Option<(IpAddr, ServerId)>,
     members: Vec<ServerId>,
+    siblings: Vec<InstanceId>,
+    expects_late_writes: bool,
 }
 
 /// All instances of a run.
@@ -95,6 +101,8 @@ impl Instances {
             source: None,
             peer: None,
             members: Vec::new(),
+            siblings: Vec::new(),
+            expects_late_writes: false,
         });
         self.by_address.remove(&instance.address);
         instance.address = address;
@@ -137,14 +145,22 @@ impl Instances {
             AdminCommand::Follow { epoch, primary } => {
                 self.follow(pod, epoch, primary.host.parse().ok()?)
             }
-            AdminCommand::Peer { address, server_id } => {
-                self.peer(pod, (address.host.parse().ok()?, server_id))
+            AdminCommand::Peers(peers) => {
+                let [peer] = peers.as_slice() else {
+                    return None;
+                };
+                self.peer(pod, (peer.target.host.parse().ok()?, peer.server_id))
             }
+            AdminCommand::Instances(mut ids) => self.with(pod, |instance| {
+                ids.retain(|id| *id != instance.id);
+                instance.siblings = ids;
+            }),
+            AdminCommand::LateWrites(is_on) => self.with(pod, |it| it.expects_late_writes = is_on),
             AdminCommand::Members(members) => self.with(pod, |instance| instance.members = members),
             AdminCommand::Demote { epoch } => self.demote(pod, epoch),
             AdminCommand::Shards(ShardsCommand::Status) => as_json(&*self.shard(pod)?),
             AdminCommand::Shards(ShardsCommand::Set(new)) => self.assign(pod, &new),
-            AdminCommand::Instances(_) | AdminCommand::Disconnect | AdminCommand::Drain => {
+            AdminCommand::Await(_) | AdminCommand::Meet(_) | AdminCommand::Drain => {
                 Some(Answer::Ok)
             }
             _ => None,
@@ -282,24 +298,41 @@ impl Instances {
             clock_skew_ms: 0,
             memory_bytes: 0,
             disk_bytes: 0,
-            clients_gone_ms: Some(now_ms),
-            drained_ms: Some(now_ms),
-            siblings: Vec::new(),
+            clients_gone_ms: now_ms,
+            drained_ms: now_ms,
+            siblings: instance.siblings.clone(),
             hub: false,
             cluster: None,
             rw: None,
             contacts: Box::default(),
-            conflicts: None,
-            sites: None,
-            expects_late_writes: None,
+            conflicts: ConflictsStatus::default(),
+            sites: Box::default(),
+            expects_late_writes: instance.expects_late_writes,
             writes_set_aside_ms: None,
-            can_vote: true,
-            neighbours: None,
-            can_elect: false,
-            level: None,
+            can_vote: True,
+            neighbours: self.neighbours(instance, topology),
+            can_elect: True,
+            level: Some(Box::new(LevelStatus {
+                level: LEVEL,
+                ..LevelStatus::default()
+            })),
             quorum: None,
             archive: None,
         })
+    }
+
+    /// Returns the other instances of the resource, as if they had all found each other.
+    fn neighbours(
+        &self,
+        instance: &Instance,
+        topology: &Topology,
+    ) -> BTreeMap<InstanceId, Address> {
+        let all = topology.pods.iter().filter_map(|pod| self.by_pod.get(pod));
+        let entry = |other: &Instance| {
+            let host = other.address.to_string();
+            (other.id.clone(), Address { host, port: PORT })
+        };
+        all.filter(|it| it.id != instance.id).map(entry).collect()
     }
 
     fn links(&self, instance: &Instance) -> Vec<LinkStatus> {
@@ -388,6 +421,8 @@ fn databases(topology: &Topology) -> Vec<DatabaseStatus> {
 
 #[cfg(test)]
 mod tests {
+    use tandem_proto::admin::Peer;
+
     use super::*;
 
     fn status(all: &mut Instances, address: IpAddr) -> InstanceStatus {
@@ -411,13 +446,24 @@ mod tests {
         let promoted = all.answer(at[0], &["TANDEM", "PROMOTE", "1", "TIMEOUT", "100"]);
         assert!(matches!(promoted, Answer::Text(_)), "{promoted:?}");
         all.answer(at[2], &["TANDEM", "PROMOTE", "1"]);
-        all.answer(at[0], &["TANDEM", "PEER", "10.9.0.3", "6379", "2"]);
+        let peers = AdminCommand::Peers(vec![Peer {
+            target: Address {
+                host: at[2].to_string(),
+                port: PORT,
+            },
+            server_id: ServerId(2),
+            password: None,
+        }]);
+        let words = peers.to_args();
+        let words: Vec<&str> = words.iter().map(|it| str::from_utf8(it).unwrap()).collect();
+        assert_eq!(all.answer(at[0], &words), Answer::Ok);
         all.answer(at[1], &["TANDEM", "FOLLOW", "1", "10.9.0.1", "6379"]);
 
         let writer = status(&mut all, at[0]);
         assert_eq!(writer.role, Role::DoubleMaster);
         assert_eq!(writer.links[0].state, LinkState::Streaming);
         assert_eq!(writer.receivers.len(), 1, "its replica");
+        assert_eq!(writer.neighbours.len(), 2);
         let replica = status(&mut all, at[1]);
         assert_eq!(replica.links[0].kind, LinkKind::Replica);
         assert_eq!(replica.databases, writer.databases);

@@ -209,7 +209,7 @@ fn merge_a_lost_volume(name: &'static str, bring_back: impl FnOnce(&Stage, &Pair
                 for instance in pair.instances()? {
                     ensure!(read(instance)?.is_some(), "{instance} lacks it");
                     let status = instance.status()?;
-                    ensure!(status.expects_late_writes == Some(false));
+                    ensure!(!status.expects_late_writes);
                     ensure!(!status.siblings.contains(&lost_id));
                 }
                 Ok(())

@@ -109,7 +109,7 @@ fn a_key_that_the_successor_renews_survives_its_expiry_on_the_old_primary() {
     primary.ask::<()>(&["SET", "k", "v", "EX", "500"]).unwrap();
     let copy = || replica.ask::<Option<String>>(&["GET", "k"]);
     wait_for("the replica's copy", HEAL_TIMEOUT, copy).unwrap();
-    let neighbour = || Ok(primary.status()?.neighbours.filter(|it| !it.is_empty()));
+    let neighbour = || Ok(Some(primary.status()?.neighbours).filter(|it| !it.is_empty()));
     wait_for("the replica's address", HEAL_TIMEOUT, neighbour).unwrap();
     wait_for_sweep();
 

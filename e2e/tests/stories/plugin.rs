@@ -126,7 +126,7 @@ fn pair_with_conflicts() -> Result<[Server; 2]> {
     for server in &pair {
         wait_for("both conflicts", Duration::from_secs(30), || {
             let counts = server.instance().status()?.conflicts;
-            Ok(counts.filter(|counts| counts.kept == 2))
+            Ok((counts.kept == 2).then_some(()))
         })?;
     }
     Ok(pair)

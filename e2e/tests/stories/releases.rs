@@ -22,6 +22,7 @@ mod interface;
 mod record;
 mod upgrade;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write as _;
@@ -33,7 +34,7 @@ use jiff::Timestamp;
 use serde_json::Value;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Local, Server, Sharded, Story, ports};
-use tandem_proto::status::InstanceStatus;
+use tandem_proto::status::{InstanceStatus, StatusError};
 
 use crate::backup::store::{moment, wait_for_archive};
 use crate::stage::{TIMEOUT, succeeds, wait_for_value};
@@ -44,6 +45,7 @@ use record::{
 
 /// The release from which a rolling upgrade works.
 const PREVIOUS: &str = "0.3.0";
+const RELEASES_BEFORE_PREVIOUS: usize = 7;
 
 /// Runs a check on the unpacked archive of each release that has this part.
 fn for_each_release(part: &str, check: impl Fn(&Path) -> Result<()>) -> Result<()> {
@@ -320,8 +322,8 @@ fn a_primary_accepts_the_handshake_of_an_old_replica() -> Result<()> {
 }
 
 #[test]
-fn every_field_of_an_old_status_is_understood() -> Result<()> {
-    for_each_release("status.json", |files| {
+fn every_field_of_the_previous_status_is_understood() -> Result<()> {
+    with_previous_release(|files| {
         let text = fs::read_to_string(files.join("status.json"))?;
         let decoded = serde_json::to_value(serde_json::from_str::<[InstanceStatus; 2]>(&text)?)?;
         ensure!(
@@ -330,4 +332,19 @@ fn every_field_of_an_old_status_is_understood() -> Result<()> {
         );
         Ok(())
     })
+}
+
+#[test]
+fn the_status_of_an_older_release_is_refused_as_too_old() -> Result<()> {
+    let too_old = Cell::new(0);
+    for_each_release("status.json", |files| {
+        let both: [Value; 2] = serde_json::from_slice(&fs::read(files.join("status.json"))?)?;
+        match InstanceStatus::parse(both[0].to_string().as_bytes()) {
+            Err(StatusError::TooOld) => too_old.update(|count| count + 1),
+            read => drop(read?),
+        }
+        Ok(())
+    })?;
+    ensure!(too_old.get() == RELEASES_BEFORE_PREVIOUS, "{too_old:?}");
+    Ok(())
 }

@@ -107,8 +107,8 @@ impl Duplicator {
     fn end_needless_waits(&mut self, runtime: &impl Runtime, observed: &Observed) {
         while self.releases.try_join_next().is_some() {}
         let awaits = |seen: &&InstanceObservation| {
-            let sites = seen.last_status().and_then(|it| it.sites.as_ref());
-            sites.is_some_and(|it| it.awaits_duplication)
+            seen.last_status()
+                .is_some_and(|it| it.sites.awaits_duplication)
         };
         let mut waiting = observed.instances.values().filter(awaits).peekable();
         if waiting.peek().is_none() || !self.releases.is_empty() || runtime.is_filled_remotely() {

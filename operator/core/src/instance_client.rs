@@ -21,12 +21,11 @@ use tandem_proto::admin::{
 };
 use tandem_proto::shards::{Assignment, Directory, ShardStatus, Successor};
 use tandem_proto::status::quorum::{Preferences, Stamp, Voters};
-use tandem_proto::status::{InstanceStatus, Route};
+use tandem_proto::status::{InstanceStatus, Route, StatusError};
 use tandem_proto::value::Value;
 use tandem_proto::{Epoch, InstanceId, ServerId};
 use tokio::time::timeout;
 
-use crate::earlier;
 use crate::mandate::{Deposed, Mandate};
 
 pub use access::{
@@ -64,6 +63,13 @@ pub enum Error {
         #[source]
         source: serde_json::Error,
     },
+    /// The reply to `TANDEM STATUS` cannot be used.
+    #[error("{address}: failed to read the status")]
+    Status {
+        address: Address,
+        #[source]
+        source: StatusError,
+    },
     /// The command was not sent.
     #[error(transparent)]
     Deposed(#[from] Deposed),
@@ -76,6 +82,17 @@ impl Error {
             self,
             Self::Command {
                 source: Failure::WrongPassword(_),
+                ..
+            }
+        )
+    }
+
+    /// Whether the instance runs a release before the previous one.
+    pub fn is_too_old(&self) -> bool {
+        matches!(
+            self,
+            Self::Status {
+                source: StatusError::TooOld,
                 ..
             }
         )
@@ -112,7 +129,7 @@ pub struct InstanceClient {
     connection: Connection,
     mandate: Mandate,
     response_timeout: Duration,
-    /// Whether the last probe has shown an `rw-port`. Releases without one do not know `PROBE`.
+    /// Whether the last probe has shown an `rw-port`. Without one, `PROBE` has nothing to confirm.
     has_rw_port: bool,
 }
 
@@ -195,7 +212,18 @@ impl InstanceClient {
 
     /// Sends `TANDEM STATUS`.
     pub async fn status(&mut self) -> Result<InstanceStatus, Error> {
-        self.json(AdminCommand::Status).await
+        self.ask_status(AdminCommand::Status).await
+    }
+
+    async fn ask_status(&mut self, command: AdminCommand) -> Result<InstanceStatus, Error> {
+        let args = command.to_args();
+        let reply = self.call_without_mandate("TANDEM STATUS", &args).await?;
+        InstanceStatus::parse(reply.as_bytes().unwrap_or_default()).map_err(|source| {
+            Error::Status {
+                address: self.address.clone(),
+                source,
+            }
+        })
     }
 
     /// Sends `TANDEM STATUS` as a probe, which confirms to the instance that the operator reaches it.
@@ -205,7 +233,7 @@ impl InstanceClient {
         } else {
             AdminCommand::Status
         };
-        let status: InstanceStatus = self.json(command).await?;
+        let status = self.ask_status(command).await?;
         self.has_rw_port = status.rw.is_some();
         Ok(status)
     }
@@ -306,15 +334,9 @@ impl InstanceClient {
         .await
     }
 
-    /// Sends [`AdminCommand::Drain`], or [`AdminCommand::Disconnect`] to a release up to 0.1.0, which refuses that.
+    /// Sends [`AdminCommand::Drain`].
     pub async fn disconnect_clients(&mut self) -> Result<(), Error> {
-        match self.run(AdminCommand::Drain).await {
-            Err(Error::Command {
-                source: Failure::Refused(_),
-                ..
-            }) => self.run(AdminCommand::Disconnect).await,
-            outcome => outcome,
-        }
+        self.run(AdminCommand::Drain).await
     }
 
     /// Sends [`AdminCommand::Recall`].
@@ -333,7 +355,7 @@ impl InstanceClient {
             password: None,
         };
         let peers = peers.iter().cloned().map(peer).collect();
-        self.run(earlier::peers_command(peers)).await
+        self.run(AdminCommand::Peers(peers)).await
     }
 
     /// Sends [`AdminCommand::Remove`] without `FORCE`.
@@ -361,15 +383,9 @@ impl InstanceClient {
         self.run(AdminCommand::LateWrites(is_on)).await
     }
 
-    /// Sends [`AdminCommand::Await`]. Releases up to 0.2.0 refuse it, which is no error.
+    /// Sends [`AdminCommand::Await`].
     pub async fn await_duplication(&mut self, is_on: bool) -> Result<(), Error> {
-        match self.run(AdminCommand::Await(is_on)).await {
-            Err(Error::Command {
-                source: Failure::Refused(_),
-                ..
-            }) => Ok(()),
-            outcome => outcome,
-        }
+        self.run(AdminCommand::Await(is_on)).await
     }
 
     /// Sends [`AdminCommand::Instances`].
@@ -388,16 +404,6 @@ impl InstanceClient {
 
     /// Sends `CONFIG SET`, which applies all of `settings` or none.
     pub async fn configure(&mut self, settings: &BTreeMap<String, String>) -> Result<(), Error> {
-        let outcome = self.set_all(settings).await;
-        if let Err(Error::Command { source, .. }) = &outcome
-            && let Some(settings) = earlier::settings_after(&source.to_string(), settings)
-        {
-            return self.set_all(&settings).await;
-        }
-        outcome
-    }
-
-    async fn set_all(&mut self, settings: &BTreeMap<String, String>) -> Result<(), Error> {
         let pairs = settings.iter().flat_map(|(key, value)| [&**key, &**value]);
         let words: Vec<&str> = ["CONFIG", "SET"].into_iter().chain(pairs).collect();
         self.call("CONFIG SET", &words).await.map(drop)
@@ -424,12 +430,7 @@ impl InstanceClient {
 
     async fn json<T: DeserializeOwned>(&mut self, command: AdminCommand) -> Result<T, Error> {
         let verb = format!("TANDEM {}", command.name());
-        let args = command.to_args();
-        let reply = if matches!(command, AdminCommand::Status | AdminCommand::Probe { .. }) {
-            self.call_without_mandate(&verb, &args).await?
-        } else {
-            self.call(&verb, &args).await?
-        };
+        let reply = self.call(&verb, &command.to_args()).await?;
         let text = reply.as_bytes().unwrap_or_default();
         serde_json::from_slice(text).map_err(|source| Error::Decode {
             address: self.address.clone(),
@@ -524,7 +525,7 @@ mod tests {
 
         instance.write_all(b"+OK\r\n").await.unwrap();
         let probed = timeout(PATIENCE, client.probe(600)).await.unwrap();
-        assert!(matches!(probed, Err(Error::Decode { .. })));
+        assert!(matches!(probed, Err(Error::Status { .. })));
 
         let change = client.store_directory(Directory::default());
         let (changed, ()) = futures::future::join(change, async { access.mandate.end() }).await;

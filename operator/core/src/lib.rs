@@ -19,7 +19,6 @@
 
 pub mod act;
 mod duplicate;
-mod earlier;
 pub mod error;
 pub mod failover_reports;
 pub mod instance_client;

@@ -163,6 +163,11 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
         let replies = std::mem::take(&mut self.duplicator.replies);
         (observed.requests).retain(|request| replies.iter().all(|it| it.request != *request));
         let mut plan = (self.plan)(&fleet, &observed, &self.conditions, now_ms);
+        if plan.is_halted {
+            self.note_reach(&plan.reach);
+            self.status(&plan, &observed);
+            return Ok(plan);
+        }
         let violations = plan.disarm(&observed);
         plan.replies.extend(replies);
         debug_assert!(violations.is_empty(), "{violations:?}:\n{plan}");

@@ -17,15 +17,7 @@ pub(crate) fn had_no_effect(key: &str, value: &str) -> bool {
     key == "protected-mode" || (is_read_only && value == "no")
 }
 
-/// Returns the target port of `-rw` for a pod without an `rw-port`, such as one of an earlier release.
+/// Returns the target port of `-rw` for a pod without an `rw-port`.
 pub(crate) fn rw_target_port() -> Value {
     json!("redis")
-}
-
-/// Returns the known passwords, and then the value of the Secret as it is. Servers of earlier releases treat a trailing
-/// newline as part of the password.
-pub(crate) fn passwords_to_try(known: &[String], verbatim: Option<String>) -> Vec<String> {
-    let mut passwords = known.to_vec();
-    passwords.extend(verbatim.filter(|value| !known.contains(value)));
-    passwords
 }

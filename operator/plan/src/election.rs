@@ -241,11 +241,6 @@ fn check_voters(
     else {
         return Ok(());
     };
-    if !status.can_vote {
-        return Err(
-            "has an image without quorum mode; update it, or set spec.sync.mode: Async".into(),
-        );
-    }
     if electorate.admits(status, observed.fresh_statuses(input.group, timing)) {
         return Ok(());
     }
@@ -294,11 +289,6 @@ fn eligibility(
     let defects = [
         (status.poisoned, "has a failed disk"),
         (seen.has_hung_disk(timing), "has a hung disk"),
-        // Releases that do not report their space have no reserve, and could not store the role.
-        (
-            status.volume_full && status.volume.is_none(),
-            "has a full volume",
-        ),
         (seen.placement.terminating, "is being deleted"),
         (seen.placement.fenced, "is fenced"),
         (name.is_successor(), "only fills the volume of a replica"),

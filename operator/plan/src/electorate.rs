@@ -8,7 +8,7 @@
 //! A promotion in between needs enough voters of both, so every change is safe whenever it is interrupted.
 //!
 //! Voters that elect change their seats themselves, after `Prefer` instead of `SetVoters`. The claim takes the same steps,
-//! so that it is valid whenever the operator has to promote again, also one of an earlier release.
+//! so that it is valid whenever the operator has to promote again.
 
 use std::collections::BTreeMap;
 

@@ -38,6 +38,7 @@ mod successor;
 mod surplus;
 mod switchovers;
 mod sync_mode;
+mod too_old;
 mod unknown;
 
 pub use crate::outcome::FleetPlan;

@@ -75,6 +75,8 @@ pub struct InstanceObservation {
     pub missed_probes: u32,
     /// Error of the latest failed probe since the last answer.
     pub probe_error: Option<String>,
+    /// Whether its process has answered with the status of a release that this operator cannot manage.
+    pub is_too_old: bool,
     /// Whether its log stood still between its last two answers, so that its links may carry only pings.
     pub is_idle: bool,
     /// Effect of recent stalls on its timeouts.
@@ -323,7 +325,7 @@ pub fn link_to<'a>(
     let mut links = status.links.iter().filter(|link| link.kind == kind);
     links.find(|link| {
         let is_heard = link.last_contact_ms.is_some_and(|ms| ms < LINK_HEARD_MS);
-        if status.neighbours.is_some() && link.state.is_up() && is_heard {
+        if link.state.is_up() && is_heard {
             return source.is_at(&link.host, link.port, &link.instance_id);
         }
         link.port == source.address.port && link.host == source.address.host

@@ -44,6 +44,8 @@ pub struct FleetPlan {
     pub is_restore_settled: bool,
     /// Whether the operator reaches the instances.
     pub reach: Reach,
+    /// Whether an instance is too old to be managed. The status is then published, and nothing else is changed.
+    pub is_halted: bool,
 }
 
 /// An instance that should exist.

@@ -38,7 +38,11 @@ pub(crate) async fn status_within(
     let answer = caller.status(&node.instance, timeout).await;
     let answer =
         answer.map_err(|error| Refusal::err(format!("{target} does not answer: {error}")))?;
-    answer.ok_or_else(|| Refusal::err(format!("{target} is not a Tandem server")))
+    answer.ok_or_else(|| {
+        Refusal::err(format!(
+            "{target} is not a Tandem server of release 0.3.0 or later"
+        ))
+    })
 }
 
 /// Returns the status of the server in this node.

@@ -1,11 +1,12 @@
 //! The status of an instance: the JSON reply of `TANDEM STATUS`.
 //!
-//! The operator and the local runtime decide by these values alone, so they are a wire format: fields may be added but
-//! never renamed, and readers ignore unknown fields.
+//! The operator and the local runtime decide by these values alone, so they are a wire format that this release and the
+//! previous one must both read. Readers ignore unknown fields, and refuse the status of any older release.
 
 pub mod audit;
 pub mod duplication;
 mod folded;
+mod parse;
 pub mod quorum;
 pub mod sites;
 pub mod transfer;
@@ -16,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts};
 use crate::ids::{Epoch, InstanceId, ServerId, StoredDatabase};
+use crate::previous::True;
+pub use parse::StatusError;
 use quorum::{Ballot, Charter, LeaderStatus, Term};
 use transfer::TransferStatus;
 
@@ -96,25 +99,24 @@ pub struct InstanceStatus {
     #[serde(default)]
     pub clock_skew_ms: u64,
     /// Milliseconds since the last client that had written was disconnected; 0 while one is connected.
-    /// Absent in older releases.
     #[serde(default)]
-    pub clients_gone_ms: Option<u64>,
-    /// As `clients_gone_ms`, but clients of the `rw-port` count only while they are forwarded. Absent up to 0.1.0.
+    pub clients_gone_ms: u64,
+    /// As `clients_gone_ms`, but clients of the `rw-port` count only while they are forwarded.
     #[serde(default)]
-    pub drained_ms: Option<u64>,
+    pub drained_ms: u64,
     /// Ids of the other known instances of its group. While one of them is away, no metadata is collected that its
     /// records might need.
     #[serde(default)]
     pub siblings: Vec<InstanceId>,
-    /// The setting of `TANDEM LATEWRITES`. Absent in older releases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub expects_late_writes: Option<bool>,
+    /// The setting of `TANDEM LATEWRITES`.
+    #[serde(default)]
+    pub expects_late_writes: bool,
     /// Unix milliseconds at which it last set aside writes to a partition that had moved without them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub writes_set_aside_ms: Option<u64>,
-    /// Stored addresses of the other instances of its group and of its peers' groups. Absent in older releases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub neighbours: Option<BTreeMap<InstanceId, Address>>,
+    /// Stored addresses of the other instances of its group and of its peers' groups.
+    #[serde(default)]
+    pub neighbours: BTreeMap<InstanceId, Address>,
     /// Whether it belongs to a hub. The primary of a hub refuses the writes of clients even though `writable` is true.
     #[serde(default)]
     pub hub: bool,
@@ -130,12 +132,12 @@ pub struct InstanceStatus {
     /// State of the `rw-port`; absent if there is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rw: Option<RwStatus>,
-    /// Whether its release has quorum mode.
+    /// Without it, release 0.3.0 does not promote the instance in a quorum.
     #[serde(default)]
-    pub can_vote: bool,
-    /// Whether its release stores charters and takes part in elections.
+    pub can_vote: True,
+    /// Without it, release 0.3.0 ends the elections of the group.
     #[serde(default)]
-    pub can_elect: bool,
+    pub can_elect: True,
     /// Absent unless the instance is in quorum mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<quorum::QuorumStatus>,
@@ -145,12 +147,11 @@ pub struct InstanceStatus {
     /// The addresses that clients are given for this instance.
     #[serde(default)]
     pub contacts: Box<Contacts>,
-    /// The journal of conflicts; absent in older releases.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub conflicts: Option<ConflictsStatus>,
-    /// How current its copy of the other groups' writes is; absent up to 0.2.0.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub sites: Option<Box<sites::SitesStatus>>,
+    /// The journal of conflicts.
+    #[serde(default)]
+    pub conflicts: ConflictsStatus,
+    /// How current its copy of the other groups' writes is. It has no default, which keeps older releases out.
+    pub sites: Box<sites::SitesStatus>,
     /// The level of its data set; absent in release 0.3.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub level: Option<Box<LevelStatus>>,
@@ -209,7 +210,7 @@ pub struct ArchiveStatus {
 impl InstanceStatus {
     /// Returns what the instance waits for, if it answers clients with `LOADING` until it has caught up.
     pub fn returning(&self) -> Option<&str> {
-        self.sites.as_ref()?.returning.as_deref()
+        self.sites.returning.as_deref()
     }
 
     /// Returns the ballot that the instance would cast now, without the lease.
@@ -514,7 +515,7 @@ pub struct ReceiverStatus {
     pub last_ack_ms: u64,
     /// Milliseconds since its acknowledged durable position last reached the head of the log.
     pub last_durable_ms: u64,
-    /// The comparison of its data with this instance's; absent for a handover, and for earlier releases.
+    /// The comparison of its data with this instance's; absent for a handover.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub audit: Option<audit::AuditStatus>,
     /// Number of records that were sent back to the origin that wrote them. Must stay 0.

@@ -14,7 +14,7 @@ use crate::stage::{Pair, TIMEOUT, noise};
 
 /// Returns the lag of an instance behind a group.
 fn lag_ms(at: Instance, server_id: u32) -> Result<Option<u64>> {
-    let groups = at.status()?.sites.unwrap_or_default().groups;
+    let groups = at.status()?.sites.groups;
     let group = groups.iter().find(|it| it.server_id.0 == server_id);
     Ok(group.and_then(|it| it.lag_ms))
 }
@@ -88,7 +88,7 @@ fn writers_wait_for_a_slow_site_and_stop_without_it_only_if_told_to() -> Result<
     let is_held = || {
         writer
             .status()
-            .is_ok_and(|it| it.sites.is_some_and(|it| it.held_writes.is_some()))
+            .is_ok_and(|it| it.sites.held_writes.is_some())
     };
     wait_for("a slowed writer", TIMEOUT, || {
         client.ask(["SET", "k", &noise(20_000)])?;

@@ -57,7 +57,7 @@ fn a_master_that_reaches_no_other_serves_when_its_wait_is_over() -> Result<()> {
     pair.masters[0].set_option(FOREVER.0, FOREVER.1);
     pair.masters[0].spawn()?;
     wait_until_loading(at, "lower `return-timeout`")?;
-    let lags = at.status()?.sites.unwrap_or_default().groups;
+    let lags = at.status()?.sites.groups;
     ensure!(lags.len() == 1 && lags[0].lag_ms >= Some(1_000), "{lags:?}");
     ask::<()>(at, "CONFIG SET return-timeout 1")?;
     wait_for_value(at, "k", "v")

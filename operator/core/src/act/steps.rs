@@ -351,7 +351,7 @@ impl<R: Runtime> StepTask<R> {
         let mut client = self.client(instance, FOLLOW_TIMEOUT).await?;
         self.announce_copy(&mut client).await?;
         client.follow(epoch, &primary).await?;
-        // A client that stays connected would only get errors. An older release does not know the command.
+        // A client that stays connected would only get errors.
         if matches!(self.step, Step::Fence { .. })
             && let Err(error) = client.disconnect_clients().await
         {

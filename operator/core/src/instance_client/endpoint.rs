@@ -248,13 +248,6 @@ pub async fn call_for_bytes(server: &mut Connection, args: &[impl AsRef<[u8]>]) 
 
 /// Returns the status with all rows of the version vectors, because backups compare vectors of any age.
 pub async fn full_status(server: &mut Connection) -> Result<InstanceStatus> {
-    let bytes = call_for_bytes(server, &AdminCommand::Status.to_args()).await?;
-    let status: InstanceStatus = serde_json::from_slice(&bytes)?;
-    let mut rows = status.databases.iter().flat_map(|one| &one.version_vector);
-    // Only releases that summarise rows know `FULL`.
-    if !rows.any(tandem_proto::status::VvRow::is_summary) {
-        return Ok(status);
-    }
     let bytes = call_for_bytes(server, &AdminCommand::FullStatus.to_args()).await?;
-    Ok(serde_json::from_slice(&bytes)?)
+    Ok(InstanceStatus::parse(&bytes)?)
 }

@@ -210,7 +210,7 @@ fn note(
             if is_refusal(&error) {
                 tracker.refused(name);
             }
-            tracker.failed(name, start_id, text);
+            tracker.failed(name, start_id, text, error.is_too_old());
         }
     }
 }

@@ -12,7 +12,7 @@ use tandem_plan::observed::{is_out_of_space, promised};
 use tandem_plan::stalls::Stalls;
 use tandem_plan::{Answer, Attempt, InstanceObservation, Step, StepKey, Timing};
 use tandem_proto::StoredDatabase;
-use tandem_proto::status::InstanceStatus;
+use tandem_proto::status::{ConflictsStatus, InstanceStatus};
 use tokio::sync::Notify;
 
 use crate::runtime::InstanceView;
@@ -57,6 +57,8 @@ struct Tracked {
     answer: Option<(InstanceStatus, Instant)>,
     missed: u32,
     probe_error: Option<String>,
+    /// Whether the current process has answered as a release before the previous one.
+    is_too_old: bool,
     /// Whether the last two answers showed the same log heads.
     is_idle: bool,
     busy: Option<Busy>,
@@ -95,6 +97,7 @@ impl Tracked {
             answer: None,
             missed: 0,
             probe_error: None,
+            is_too_old: false,
             is_idle: false,
             busy: None,
             unsynced_since: None,
@@ -125,6 +128,7 @@ impl Tracked {
             self.started_at = Instant::now();
             self.missed = 0;
             self.probe_error = None;
+            self.is_too_old = false;
             self.unsynced_since = None;
         }
     }
@@ -261,6 +265,7 @@ impl Tracker {
             tracked.observe_start(start_id);
             tracked.missed = 0;
             tracked.probe_error = None;
+            tracked.is_too_old = false;
             tracked.is_idle =
                 (tracked.last_status()).is_none_or(|old| heads(old) == heads(&status));
             if tracked
@@ -302,9 +307,13 @@ impl Tracker {
     }
 
     /// Records a probe that has ended with an error.
-    pub fn failed(&self, name: &InstanceName, start_id: u64, error: String) {
+    pub fn failed(&self, name: &InstanceName, start_id: u64, error: String, is_too_old: bool) {
+        self.with(name, |tracked| {
+            tracked.observe_start(start_id);
+            tracked.probe_error = Some(error);
+            tracked.is_too_old |= is_too_old;
+        });
         self.missed(name, start_id);
-        self.with(name, |tracked| tracked.probe_error = Some(error));
     }
 
     /// Records the start of a step.
@@ -385,6 +394,7 @@ impl Tracker {
                 silent_ms: millis(since),
                 missed_probes: tracked.missed,
                 probe_error: tracked.probe_error.clone(),
+                is_too_old: tracked.is_too_old,
                 is_idle: tracked.is_idle,
                 allowance,
                 unsynced_ms: tracked.unsynced_since.map_or(0, millis),
@@ -443,13 +453,11 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
         status.memory_bytes,
         status.disk_bytes,
     ) = (0, 0, 0);
-    status.clients_gone_ms = status.clients_gone_ms.map(|gone_ms| gone_ms.min(1));
-    status.drained_ms = status.drained_ms.map(|drained_ms| drained_ms.min(1));
+    status.clients_gone_ms = status.clients_gone_ms.min(1);
+    status.drained_ms = status.drained_ms.min(1);
     status.databases.clear();
-    status.conflicts = None;
-    if let Some(sites) = &mut status.sites {
-        (sites.groups, sites.held_writes) = Default::default();
-    }
+    status.conflicts = ConflictsStatus::default();
+    (status.sites.groups, status.sites.held_writes) = Default::default();
     if let Some(quorum) = &mut status.quorum {
         quorum.unheard_ms = 0;
     }
@@ -520,6 +528,7 @@ mod tests {
             "last_sync_age_ms": offset, "poisoned": false, "clock_skew_ms": 0,
             "clients_gone_ms": offset,
             "drained_ms": offset,
+            "sites": {},
         });
         serde_json::from_value(value).unwrap()
     }

@@ -18,7 +18,7 @@ const LATEST: Selection<'static> = Selection {
 /// The journals of the instances. They overlap, so each count is the largest of any instance.
 #[derive(Debug, Clone, Default, Serialize)]
 pub(super) struct Journals {
-    /// `None` if no instance reports a journal.
+    /// `None` if no instance has answered.
     total: Option<u64>,
     dropped: u64,
     #[serde(skip)]
@@ -29,7 +29,7 @@ impl Journals {
     pub(super) fn of(observed: &Observed) -> Self {
         let mut journals = Self::default();
         for (name, seen) in &observed.instances {
-            if let Some(counts) = seen.last_status().and_then(|it| it.conflicts.as_ref()) {
+            if let Some(counts) = seen.last_status().map(|it| it.conflicts) {
                 journals.total = journals.total.max(Some(counts.total));
                 journals.dropped = journals.dropped.max(counts.dropped);
                 journals

@@ -110,10 +110,7 @@ impl Selection<'_> {
         masters: &Masters,
     ) -> Result<Reading, BoxError> {
         let reply = connection.call(&["TANDEM", "STATUS"], self.timeout).await?;
-        let status: InstanceStatus = serde_json::from_slice(reply.as_bytes().unwrap_or_default())?;
-        let counts = status
-            .conflicts
-            .ok_or("its release has no journal of conflicts")?;
+        let counts = InstanceStatus::parse(reply.as_bytes().unwrap_or_default())?.conflicts;
         let count = self.limit.saturating_add(1).min(COUNT_MAX).to_string();
         let mut conflicts = Vec::new();
         let mut cursor = "0".to_owned();

@@ -28,7 +28,6 @@ use super::secret::{self, Replacement, SecretValue};
 use super::users::Users;
 use crate::cache::store::Key;
 use crate::desired::Desired;
-use crate::earlier;
 use crate::error::Error;
 use crate::objects::{self, LINK_SECRET_KEY};
 use crate::patch::is_merged;
@@ -200,7 +199,7 @@ impl Passwords {
                 announcer.event(&Event::new(Reason::PasswordChanging, line));
             }
         }
-        runtime.set_passwords(earlier::passwords_to_try(&self.known, value));
+        runtime.set_passwords(self.known.clone());
         Ok(())
     }
 

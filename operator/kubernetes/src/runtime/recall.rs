@@ -12,9 +12,7 @@ use parking_lot::Mutex;
 use serde_json::{Map, Value, json};
 use tandem_api::{InstanceName, ServiceName};
 use tandem_operator_core::error::chain;
-use tandem_operator_core::instance_client::{
-    Access, COMMAND_TIMEOUT, Error, Failure, InstanceClient,
-};
+use tandem_operator_core::instance_client::{Access, COMMAND_TIMEOUT, Error, InstanceClient};
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_plan::Address;
 use tokio::task::JoinHandle;
@@ -112,16 +110,6 @@ impl Recall {
                 return;
             };
             tracing::debug!(%service, %instance, error = %chain(&error), "recall failed");
-            // An earlier release does not know the command.
-            if matches!(
-                error,
-                Error::Command {
-                    source: Failure::Refused(_),
-                    ..
-                }
-            ) {
-                break;
-            }
         }
         tracing::warn!(%service, %instance, "clients stay at a former target until they reconnect");
     }

@@ -28,6 +28,7 @@ mod secrets;
 mod server;
 mod sharded_cluster;
 mod single_master;
+mod too_old;
 mod unbound;
 mod validation;
 mod waiting;

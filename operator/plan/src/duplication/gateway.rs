@@ -23,8 +23,6 @@ pub(super) struct Gateway<'a> {
 pub(super) struct RemoteView<'a> {
     pub(super) remote: Option<&'a RemoteStatus>,
     pub(super) duplications: Vec<&'a DuplicationStatus>,
-    /// Whether the gateway's release takes a writer with a new duplication.
-    pub(super) accepts_initial_writer: bool,
 }
 
 impl<'a> RemoteView<'a> {
@@ -61,7 +59,6 @@ impl<'a> Gateway<'a> {
         RemoteView {
             remote: self.remotes().iter().find(|one| one.name == remote),
             duplications,
-            accepts_initial_writer: self.cluster().is_some_and(|it| it.accepts_initial_writer),
         }
     }
 }

@@ -364,7 +364,7 @@ fn electing_group(
             continue;
         }
         let status = seen.fresh_status(&fleet.timing)?;
-        if !status.can_elect || !in_sync.contains(&status.instance_id) {
+        if !in_sync.contains(&status.instance_id) {
             return None;
         }
         instances.push(name.clone());

@@ -248,8 +248,7 @@ impl Report {
         let remote = &spec.remote.name;
         let (status, why) = match found.remote.and_then(|it| it.differing.as_ref()) {
             None => {
-                let message =
-                    format!("{remote} is not connected, or a gateway runs a release up to 0.2.0");
+                let message = format!("{remote} is not connected");
                 (ConditionStatus::Unknown, ("NotCompared", message))
             }
             Some(kinds) if kinds.is_empty() => (ConditionStatus::False, ("Equal", String::new())),

@@ -91,7 +91,6 @@ impl DuplicationStep {
                 flag("MERGE", terms.merges),
                 terms.keep_bytes,
                 terms.keep_seconds,
-                // The default is omitted, because older servers do not know the option.
                 flag("FAILMODE skip", terms.fail_mode == FailMode::Skip),
                 flag("FREEZED", *is_paused),
                 flag("WRITER", initial_writer.is_some()),

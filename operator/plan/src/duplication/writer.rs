@@ -30,7 +30,7 @@ fn is_outdated(spec: &DuplicationSpec, all: &[&DuplicationStatus]) -> bool {
 /// Returns the writer with which a new database is added. The servers let every appointment override it.
 pub(super) fn initial(spec: &DuplicationSpec, found: &RemoteView<'_>) -> Option<String> {
     let is_named = spec.writer != ANY && !is_outdated(spec, &found.duplications);
-    (is_named && found.accepts_initial_writer).then(|| spec.writer.clone())
+    is_named.then(|| spec.writer.clone())
 }
 
 /// Returns the command that is due for a database, or records in `status` that there is none.

@@ -42,16 +42,12 @@ fn lacks_address(
     observed: &Observed,
     timing: &Timing,
 ) -> bool {
-    let Some(known) = &status.neighbours else {
-        return false;
-    };
     let Some(seen) = observed.instances.get(other) else {
         return false;
     };
     seen.fresh_status(timing).is_some_and(|theirs| {
-        theirs.neighbours.is_some()
-            && theirs.cluster_id == status.cluster_id
+        theirs.cluster_id == status.cluster_id
             && theirs.instance_id != status.instance_id
-            && known.get(&theirs.instance_id) != Some(&seen.address)
+            && status.neighbours.get(&theirs.instance_id) != Some(&seen.address)
     })
 }

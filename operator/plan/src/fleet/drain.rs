@@ -14,8 +14,6 @@ const RECONNECT_MS: u64 = 500;
 const TERMINATING_MS: u64 = ROUTE_PROPAGATION_MS + 300;
 /// Longest wait for another master that is silent, or that was just promoted and accepts no writes yet.
 const PEER_WAIT_MS: u64 = 10_000;
-/// Longest drain of a primary that keeps `-rw`. An earlier release counts those clients too, and they never leave.
-const HOLDER_DRAIN_MS: u64 = 10_000;
 
 /// Progress of moving the clients away from a primary that steps down. It accepts their writes until they are gone.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,8 +68,7 @@ pub(super) fn client_drain(
             return ClientDrain::Routed;
         }
         // The clients of `-rw` stay until a replica is promoted. Those of the group's Service still have to leave.
-        let left_ms = observed.since_slot_routed_ms.get(primary);
-        left_ms.filter(|ms| **ms < HOLDER_DRAIN_MS)
+        observed.since_slot_routed_ms.get(primary)
     } else {
         observed.since_routed_ms.get(primary)
     };
@@ -85,7 +82,7 @@ fn progress(fleet: &Fleet, seen: &InstanceObservation, left_ms: u64) -> ClientDr
     }
     let status = seen.fresh_status(&fleet.timing);
     let is_ending = seen.placement.terminating && left_ms >= TERMINATING_MS;
-    match status.and_then(|status| status.drained_ms.or(status.clients_gone_ms)) {
+    match status.map(|status| status.drained_ms) {
         Some(gone_ms) if gone_ms < RECONNECT_MS && !is_ending => ClientDrain::Connected,
         _ => ClientDrain::Done,
     }

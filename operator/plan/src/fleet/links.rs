@@ -134,7 +134,7 @@ pub(super) fn plan_peers(
         // The instance may have followed an election that the operator has not seen yet.
         let is_silent =
             serving.is_some_and(|name| observed.fresh_status(name, &fleet.timing).is_none());
-        let peer = if is_silent && status.neighbours.is_some() {
+        let peer = if is_silent {
             linked.or(serving)
         } else {
             serving.or(linked)

@@ -58,7 +58,7 @@ pub(super) fn plan_members(
             .or_else(|| extended_ids(status, group, observed))
             .filter(|ids| needs_list(fleet, status, ids));
         let is_expected = expects_late_writes(fleet, group, observed, status.now_ms);
-        let late_writes = (status.expects_late_writes == Some(!is_expected)).then_some(is_expected);
+        let late_writes = (status.expects_late_writes != is_expected).then_some(is_expected);
         if listed != wanted || instances.is_some() || late_writes.is_some() {
             steps.push(Step::Members {
                 instance: name.clone(),

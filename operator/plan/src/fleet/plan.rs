@@ -23,6 +23,7 @@ use super::status_input::StatusInput;
 use super::steps::{FleetActions, GroupSteps, plan_group, resyncs_from_peer};
 use super::switchovers::plan_switchovers;
 use super::sync_mode;
+use super::too_old;
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::events::{Event, Reason};
@@ -43,7 +44,18 @@ const IDLE_MS: u64 = 1000;
 pub fn plan(fleet: &Fleet, observed: &Observed, previous: &[Condition], now_ms: u64) -> FleetPlan {
     let fleet = fleet.with_volume_ids(&observed.retained);
     let observed = mark_fenced(&fleet, observed);
-    plan_fleet(&fleet, &observed, previous, now_ms)
+    let old = too_old::instances(&observed);
+    if old.is_empty() {
+        return plan_fleet(&fleet, &observed, previous, now_ms);
+    }
+    let mut fleet = fleet.into_owned();
+    fleet.pause = true;
+    too_old::halt(
+        plan_fleet(&fleet, &observed, previous, now_ms),
+        &old,
+        previous,
+        now_ms,
+    )
 }
 
 fn plan_fleet(
@@ -140,6 +152,7 @@ fn plan_fleet(
         waits_for,
         is_restore_settled,
         reach: Reach::of(observed, &fleet.timing),
+        is_halted: false,
     }
 }
 

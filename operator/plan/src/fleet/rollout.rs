@@ -191,8 +191,8 @@ fn is_still_routed(fleet: &Fleet, name: &InstanceName, observed: &Observed) -> b
     let both = observed.since_routed_ms.get(name).zip(status);
     both.is_some_and(|(left_ms, status)| {
         // Clients never leave a voter that `-rw` selects.
-        let is_draining = fleet.rw_targets == RwTargets::Primary
-            && status.clients_gone_ms.is_some_and(|ms| ms < QUIET_MS);
+        let is_draining =
+            fleet.rw_targets == RwTargets::Primary && status.clients_gone_ms < QUIET_MS;
         *left_ms < SLOW_ROUTE_MS || is_draining
     })
 }

@@ -8,7 +8,7 @@
 //!                                                          └─▶ ForwardRw on all others, as soon as they answer
 //! ```
 //!
-//! For an instance without that port, such as one of an earlier release, only the Service moves.
+//! For an instance without that port, which `rw-port 0` turns off, only the Service moves.
 //!
 //! A leader that its voters have elected inherits the route by itself. The plan then begins at the second step.
 
@@ -131,12 +131,10 @@ pub(super) fn plan_move(
     // If clients moved under an outranked route, the silent holder would return without learning that they had left,
     // and run their old requests.
     let may_be_outranked = is_blind && !known.is_multiple_of(BLIND_STRIDE);
-    let needs_route = if latest.is_some_and(Route::is_inherited) {
-        // An heir has asked the other masters. But an earlier release cannot rank its route.
-        answering(fleet, observed).any(|(_, it)| it.rw.is_some() && !it.can_elect)
-    } else {
-        may_be_outranked && routed(fleet, observed) != Some(wanted)
-    };
+    // An heir has asked the other masters.
+    let needs_route = may_be_outranked
+        && !latest.is_some_and(Route::is_inherited)
+        && routed(fleet, observed) != Some(wanted);
     let is_settled = match status.rw {
         Some(_) => holder(observed) == Some(wanted) && !needs_route,
         None => latest.is_some_and(|route| route.holder == status.instance_id),

@@ -97,9 +97,7 @@ fn will_elect(
             && roll.charter.priority_of(&it.status.instance_id) > 0
             && refusal(it.name, input, observed, clock.timing).is_none()
     };
-    roll.charter.mode == ElectionMode::Automatic
-        && roll.voters().all(|(it, _)| it.status.can_elect)
-        && roll.voters().any(|(it, _)| can_win(it))
+    roll.charter.mode == ElectionMode::Automatic && roll.voters().any(|(it, _)| can_win(it))
 }
 
 /// Gives new voters to a leader that has outlived the volumes of its majority.

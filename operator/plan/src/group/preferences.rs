@@ -1,7 +1,7 @@
 //! Tells the leader of a quorum which charter the group should have, and describes the one that it has.
 //!
-//! A group begins to elect once the claim and the leader agree on at least three voters, all of which support it. It
-//! stops before it shrinks to two voters or changes to Async mode, and when a voter returns with an earlier release.
+//! A group begins to elect once the claim and the leader agree on at least three voters. It stops before it shrinks to
+//! two voters or changes to Async mode.
 
 use tandem_api::InstanceName;
 use tandem_proto::InstanceId;
@@ -99,9 +99,6 @@ fn obstacle(
     let is_binding = charter.is_some_and(Charter::is_binding);
     for name in electorate.seats.keys() {
         let status = observed.last_status(name);
-        if status.is_some_and(|it| !it.can_elect) {
-            return Some(format!("the image of {name} has no elections; update it"));
-        }
         if !is_binding && !status.is_some_and(|it| electorate.has_seat(name, it)) {
             return Some(format!("{name} has not joined the voters yet"));
         }

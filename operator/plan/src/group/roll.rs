@@ -102,9 +102,9 @@ impl<'a> Roll<'a> {
         leader.is_some_and(|leader| {
             self.charter.voters.has_majorities(|id| {
                 // The leader does not report on the voters that are leaving.
-                let status = self.status_of(id);
-                let is_leaving = status.is_some() && !leader.voters.current.contains(id);
-                (leader.in_sync.contains(id) || is_leaving) && status.is_none_or(|it| it.can_elect)
+                let is_leaving =
+                    self.status_of(id).is_some() && !leader.voters.current.contains(id);
+                leader.in_sync.contains(id) || is_leaving
             })
         })
     }

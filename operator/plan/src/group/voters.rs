@@ -124,17 +124,12 @@ pub(super) fn wants_other_mode(
     if !group.is_quorum {
         return !Roll::call(group, observed, clock).is_some_and(|it| it.can_settle());
     }
-    let obstacle = |(name, status): (&InstanceName, Option<&InstanceStatus>)| match status {
-        Some(status) if !status.can_vote => {
-            Some(format!("the image of {name} has no quorum mode; update it"))
-        }
-        _ if *name == claim.instance || decision.merged.contains_key(name) => None,
-        _ => Some(format!("{name} has not caught up")),
-    };
-    let mut all = statuses(group.desired, observed, clock);
-    let Some(why) = all.find_map(obstacle) else {
+    let is_behind =
+        |name: &&InstanceName| **name != claim.instance && !decision.merged.contains_key(*name);
+    let Some(name) = group.desired.iter().find(is_behind) else {
         return true;
     };
+    let why = format!("{name} has not caught up");
     decision
         .waits_for
         .push(Waiting::new("quorum mode to take effect", why));

@@ -38,16 +38,10 @@ fn can_work(fleet: &Fleet, hub: &GroupSpec, observed: &Observed, now_ms: u64) ->
         return fleet.maintenance.hibernate
             || keeps_majority(claim, electorate, observed, timing, now_ms);
     }
-    fleet.instances(hub, claim).iter().all(|name| {
-        let status = observed.fresh_status(name, timing);
-        status.is_some_and(is_current) && can_vote(name, observed, timing)
-    })
-}
-
-/// Whether an instance runs a release after 0.2.0. Until all do, the hub keeps the Async mode of that release, so that
-/// the operator can be upgraded and rolled back without any effect on it.
-fn is_current(status: &InstanceStatus) -> bool {
-    status.can_elect && status.sites.is_some()
+    let instances = fleet.instances(hub, claim);
+    instances
+        .iter()
+        .all(|name| can_vote(name, observed, timing))
 }
 
 /// Whether the voters may have a majority. The primary vouches for those that do not answer the operator.

@@ -33,4 +33,5 @@ mod resync;
 mod returning;
 mod rw;
 mod single;
+mod too_old;
 mod voters;

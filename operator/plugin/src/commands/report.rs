@@ -59,8 +59,10 @@ pub(crate) async fn run(cluster: &Cluster, only: Option<&str>, file: &Path) -> R
     };
     report.add("Kubernetes", version).await;
     let mut outcome = Ok(());
-    let sharded = ApiResource::erase::<ShardedCluster>(&());
-    let others = [ApiResource::erase::<Duplication>(&()), sharded.clone()];
+    let others = [
+        ApiResource::erase::<Duplication>(&()),
+        ApiResource::erase::<ShardedCluster>(&()),
+    ];
     for kind in kinds::resources().chain(others) {
         let api = Api::<DynamicObject>::namespaced_with(
             cluster.client.clone(),
@@ -72,10 +74,7 @@ pub(crate) async fn run(cluster: &Cluster, only: Option<&str>, file: &Path) -> R
             Err(error) => {
                 let note = format!("not available: {}", chain(&error));
                 report.add(&kind.plural, async { Ok(note) }).await;
-                // Definitions and Roles of earlier releases lack this kind.
-                if kind != sharded {
-                    outcome = Err(error);
-                }
+                outcome = Err(error);
                 continue;
             }
         };

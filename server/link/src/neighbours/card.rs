@@ -62,7 +62,7 @@ pub struct Card {
     pub route: Option<Route>,
     /// The peers of a primary, except those with a password of their own.
     pub peers: Vec<Peer>,
-    /// Whether it answers a call for its status. Releases up to 0.2.0 do not.
+    /// Whether it answers a call for its status. It does not until its start is complete.
     pub tells_status: bool,
     /// Its `sync-voters`.
     pub voters: BTreeSet<Address>,

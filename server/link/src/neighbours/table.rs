@@ -143,15 +143,13 @@ impl Neighbours {
         present.any(|it| it.neighbour.address == *address)
     }
 
-    /// Whether a process may act under an id: it has answered at the address that pins the id, or there is none. The runs
-    /// on the links of releases up to 0.2.0 cannot be compared.
+    /// Whether a process may act under an id: it has answered at the address that pins the id, or there is none.
     pub fn vouches_for(&self, instance_id: &InstanceId, run: u64) -> bool {
         let pinned = self.pin_of(instance_id).and(self.entries.get(instance_id));
         pinned.is_none_or(|entry| {
-            let is_earlier = entry.card.as_ref().is_some_and(|it| !it.tells_status);
             entry
                 .answered_run
-                .is_some_and(|it| is_earlier || is_same_process(it, run))
+                .is_some_and(|it| is_same_process(it, run))
         })
     }
 

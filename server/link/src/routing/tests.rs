@@ -103,7 +103,7 @@ fn status(route: &Route, records: u64) -> InstanceStatus {
         "format": 1, "instance_id": "x", "cluster_id": "", "server_id": 2, "epoch": 1, "role": "double_master",
         "writable": true, "eligible": true, "priority": 1, "now_ms": 0, "uptime_ms": 0, "pid": 0,
         "databases": [database], "links": [], "receivers": [], "members": [], "last_sync_age_ms": 0,
-        "poisoned": false, "rw": {"port": 1, "route": route, "is_open": false},
+        "poisoned": false, "sites": {}, "rw": {"port": 1, "route": route, "is_open": false},
     });
     serde_json::from_value(status).unwrap()
 }

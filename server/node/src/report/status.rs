@@ -9,6 +9,7 @@ use tandem_instance::identity::Filling;
 use tandem_link::neighbours::Neighbour;
 use tandem_link::quorum::Gate;
 use tandem_merge::{History, OriginIndex};
+use tandem_proto::previous::True;
 use tandem_proto::status::VolumeStatus;
 use tandem_proto::status::sites::SitesStatus;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus, VvRow};
@@ -98,29 +99,29 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
             total_bytes: it.total_bytes,
         }),
         clock_skew_ms: server.upkeep.skew_ms.load(Ordering::Relaxed),
-        clients_gone_ms: Some(server.clients.writers_gone().as_millis() as u64),
-        drained_ms: Some(server.clients.drained_for().as_millis() as u64),
+        clients_gone_ms: server.clients.writers_gone().as_millis() as u64,
+        drained_ms: server.clients.drained_for().as_millis() as u64,
         siblings: meta
             .siblings
             .into_iter()
             .map(|sibling| sibling.instance_id)
             .collect(),
-        expects_late_writes: Some(meta.expects_late_writes),
+        expects_late_writes: meta.expects_late_writes,
         writes_set_aside_ms: meta.writes_set_aside_ms,
-        neighbours: Some(addresses_by_id(meta.neighbours)),
+        neighbours: addresses_by_id(meta.neighbours),
         hub: is_hub,
         memory_bytes: server.stats.memory_bytes.load(Ordering::Relaxed),
         disk_bytes: server.stats.disk_bytes.load(Ordering::Relaxed),
         cluster: server.gateway().and_then(|it| it.status()).map(Box::new),
         rw: instance.routing.status(),
-        can_vote: true,
-        can_elect: true,
+        can_vote: True,
+        can_elect: True,
         level: Some(Box::new(instance.level.status(machine::uptime_ms()))),
         quorum: instance.quorum_status(),
         archive: server.upkeep.archived.status(),
         contacts: Box::new(instance.contacts()),
-        conflicts: Some(instance.store.conflicts().status()),
-        sites: Some(Box::new(sites(server))),
+        conflicts: instance.store.conflicts().status(),
+        sites: Box::new(sites(server)),
     }
 }
 

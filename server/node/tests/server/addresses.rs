@@ -27,7 +27,7 @@ fn managed_group() -> [Site; 2] {
 
 fn await_neighbours(site: &Site, count: usize) {
     until("the addresses are stored", || {
-        site.status().neighbours.is_some_and(|it| it.len() == count)
+        site.status().neighbours.len() == count
     });
 }
 

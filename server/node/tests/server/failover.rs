@@ -80,7 +80,7 @@ fn no_acknowledged_write_is_lost_under_load() {
 #[test]
 fn clients_that_write_are_disconnected_between_two_commands() {
     let site = Site::start(&[]);
-    let gone_ms = || site.status().clients_gone_ms.expect("is told");
+    let gone_ms = || site.status().clients_gone_ms;
     assert!(gone_ms() > 0, "nobody has written");
     let mut reader = site.client();
     reader.call(&["GET", "k"]);

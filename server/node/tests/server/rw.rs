@@ -174,10 +174,10 @@ fn a_disconnect_closes_writers_of_the_rw_port_and_a_drain_closes_the_others() {
     open(&site, 1);
     let mut routed = Client::connect(rw_port(&site));
     routed.ok(&["SET", "k", "v"]);
-    assert_eq!(site.status().clients_gone_ms, Some(0));
+    assert_eq!(site.status().clients_gone_ms, 0);
     let mut direct = site.client();
     direct.ok(&["SET", "k", "v"]);
-    assert_eq!(site.status().drained_ms, Some(0));
+    assert_eq!(site.status().drained_ms, 0);
 
     site.client().ok(&["TANDEM", "DISCONNECT", "KEEPRW"]);
     assert_eq!(direct.next_reply(), None);
@@ -192,7 +192,7 @@ fn a_recall_closes_only_the_applications_of_its_period_on_the_client_port() {
     open(&site, 1);
     let mut routed = Client::connect(rw_port(&site));
     routed.ok(&["SET", "k", "v"]);
-    assert_ne!(site.status().drained_ms, Some(0));
+    assert_ne!(site.status().drained_ms, 0);
     let mut reader = site.client();
     reader.expect(&[("GET k", "v")]);
     let mut operator = site.client();

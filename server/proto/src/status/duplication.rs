@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::transfer::TransferStatus;
 use crate::ids::{ServerId, StoredDatabase};
+use crate::previous::True;
 
 /// Default distance between the client port and the port that other clusters connect to.
 pub const DUPLICATION_PORT_OFFSET: u16 = 3000;
@@ -22,9 +23,9 @@ pub struct ClusterStatus {
     pub remotes: Vec<RemoteStatus>,
     /// All duplications that were not removed.
     pub duplications: Vec<DuplicationStatus>,
-    /// Whether `DUP ADD` has the option `WRITER`. Absent up to 0.2.0.
+    /// Without it, the operator of release 0.3.0 adds a database without its writer.
     #[serde(default)]
-    pub accepts_initial_writer: bool,
+    pub accepts_initial_writer: True,
 }
 
 /// A kind of definitions that clusters can share.
@@ -66,7 +67,7 @@ pub struct RemoteStatus {
     /// The definitions that this cluster has agreed to share with it.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub shares: BTreeSet<DefinitionKind>,
-    /// The definitions that differ between the two. `None` if it is not connected, or runs a release up to 0.2.0.
+    /// The definitions that differ between the two. `None` if it is not connected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub differing: Option<BTreeSet<DefinitionKind>>,
 }

@@ -4,6 +4,7 @@ use super::gateway::{Gateway, MOVE_MS, ShardReport};
 use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_link::duplication::{Catalog, Facts, Holdings, Key, Remote};
 use tandem_link::freshness::Scope;
+use tandem_proto::previous::True;
 use tandem_proto::status::LinkState;
 use tandem_proto::status::duplication::{
     ClusterStatus, Direction, DuplicationStatus, Phase, RemoteStatus, Terms,
@@ -56,7 +57,7 @@ impl Gateway {
             gateway: catalog.gateway,
             remotes,
             duplications,
-            accepts_initial_writer: true,
+            accepts_initial_writer: True,
         })
     }
 

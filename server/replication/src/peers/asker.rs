@@ -109,7 +109,9 @@ impl<'s> Asker<'s> {
                 self.caller = Some(caller);
                 Ok(status)
             }
-            Ok(None) => Err(format!("{address} is not a Tandem server")),
+            Ok(None) => Err(format!(
+                "{address} is not a Tandem server of release 0.3.0 or later"
+            )),
             Err(error) => {
                 // The refusal shows that the port works, and this instance would refuse such a client too.
                 if error.refusal().is_some_and(|it| it.code == Code::NoAuth)

@@ -1,7 +1,7 @@
 //! Quorum mode without an operator, where `sync-voters` lists the addresses of the group.
 //!
 //! A [`Roll`] finds the data directory behind each address. Under a binding charter, that only informs the preferences.
-//! Two voters and earlier releases have none, so the roll also names their voters. An instance that has never voted may
+//! Two voters have none, so the roll also names their voters. An instance that has never voted may
 //! have lost its disk, and with it a promise. It becomes a voter only when a majority of the listed instances confirms
 //! that no later leader exists.
 
@@ -78,7 +78,7 @@ pub(super) fn has_data(status: &InstanceStatus) -> bool {
 /// Whether an instance accepts calls from a voter of this data set, unless that is a copy. A command would bypass that
 /// check.
 fn accepts_calls(status: &InstanceStatus, cluster_id: &str) -> bool {
-    status.can_elect && has_voted(status) && status.cluster_id == cluster_id
+    has_voted(status) && status.cluster_id == cluster_id
 }
 
 impl Roll {
@@ -99,7 +99,7 @@ impl Roll {
                     has_voted(status)
                         && instance.neighbours.with(pin).is_some_and(|it| it != target)
                 };
-                let status = status.filter(|it| it.can_vote && !is_copy(it));
+                let status = status.filter(|it| !is_copy(it));
                 (at, target, status)
             });
         }
@@ -148,12 +148,6 @@ impl Roll {
     /// Whether the addresses have led to exactly these voters.
     pub(super) fn shows(&self, voters: &[InstanceId]) -> bool {
         self.is_complete() && are_same_seats(&self.seats(|_| true), voters)
-    }
-
-    /// Whether an instance of a data set runs a release without elections.
-    pub(super) fn has_earlier_release(&self, cluster_id: &str) -> bool {
-        self.answers()
-            .any(|(_, it)| it.cluster_id == cluster_id && !it.can_elect)
     }
 
     /// Whether all addresses answer, and yet no candidate can get the majorities that the latest charter demands.
@@ -336,8 +330,8 @@ impl Roll {
         !wins(authority) && wins(Authority::Waiver)
     }
 
-    /// Points the listed instances that do not replicate from this leader yet at it. Empty directories and earlier
-    /// releases do not find it by themselves.
+    /// Points the listed instances that do not replicate from this leader yet at it. Empty directories do not
+    /// find it by themselves.
     pub(super) async fn repoint_others(&self, links: &Arc<Links>, term: Term) {
         let own_id = links.shared.instance.quorum.id();
         let Some(primary) = self.address_of(own_id) else {

@@ -87,14 +87,13 @@ impl Census {
             }
             self.roll.repoint_others(links, self.term).await;
         }
-        let cluster_id = instance.meta().cluster_id;
-        if listed < ELECTORS_MIN || self.roll.has_earlier_release(&cluster_id) {
+        if listed < ELECTORS_MIN {
             self.priorities.clear();
             self.prefer(instance, |_| Some(Preferences::default()));
             return Ok(());
         }
 
-        let found = self.roll.members(&cluster_id);
+        let found = self.roll.members(&instance.meta().cluster_id);
         let address_of = |id: &InstanceId| instance.neighbours.address_of(id);
         let taken: Vec<_> = found.iter().filter_map(address_of).collect();
         let is_replaced = |id: &InstanceId| address_of(id).is_none_or(|it| taken.contains(&it));

@@ -229,9 +229,6 @@ impl World {
     /// Answers the beginning of a call, which may be meant for one instance only.
     pub(crate) fn greet(&mut self, at: usize, to: Option<&InstanceId>, card: &Card) -> Outcome {
         let instance = &mut self.instances[at];
-        if instance.electing.is_none() {
-            return Err("its release knows no calls".to_owned());
-        }
         if to.is_some_and(|id| *id != instance.name) {
             return Err(REFUSED.to_owned());
         }

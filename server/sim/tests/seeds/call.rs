@@ -52,6 +52,7 @@ pub(crate) enum Command {
     Peers(BTreeMap<usize, ServerId>),
     Members(Vec<ServerId>),
     Instances(Vec<InstanceId>),
+    LateWrites(bool),
     Remove {
         id: ServerId,
         is_forced: bool,

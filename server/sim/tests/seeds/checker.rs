@@ -83,8 +83,7 @@ impl World {
             return desired().all(|at| !self.instances[at].is_voter());
         }
         let ids: Vec<InstanceId> = desired().map(|at| self.name(at)).collect();
-        let can_elect =
-            ids.len() >= ELECTORS_MIN && desired().all(|at| self.instances[at].electing.is_some());
+        let can_elect = ids.len() >= ELECTORS_MIN;
         let latest = &self.scrutinies[group].charter;
         let has_latest = |at: usize| self.instances[at].quorum().charter().as_ref() == Some(latest);
         if can_elect && !(latest.mode == ElectionMode::Automatic && desired().all(has_latest)) {

@@ -130,6 +130,7 @@ impl World {
                 }
             }
             Command::Members(ids) => instance.identity.members.clone_from(ids),
+            Command::LateWrites(is_on) => instance.identity.expects_late_writes = *is_on,
             Command::Instances(ids) => set_siblings(instance, ids),
             Command::Remove { id, is_forced } => {
                 done = ready!(self.remove_member(at, *id, *is_forced, since_ms));
@@ -239,13 +240,9 @@ impl World {
             return Poll::Pending;
         }
         let instance = &self.instances[at];
-        if instance.electing.is_some() {
-            // The notices of its elector tell the other voters.
-            instance
-                .role
-                .dissolve(instance, epoch)
-                .map_err(|error| error.to_string())?;
-        }
+        // The notices of its elector tell the other voters.
+        let dissolved = instance.role.dissolve(instance, epoch);
+        dissolved.map_err(|error| error.to_string())?;
         let led = instance.quorum().leading();
         if led.is_some_and(|term| term.epoch < epoch) {
             ready!(self.step_down(at, since_ms));

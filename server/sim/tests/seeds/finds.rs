@@ -73,12 +73,12 @@ fn assert_found(sabotage: Sabotage, class: &str, known: &Expect) {
 #[test]
 fn without_the_rw_port_clients_stay_split_and_planned_moves_duplicate_ids() {
     assert_found(Sabotage::NoRwPort, "two writers", &expect!["5"]);
-    assert_found(Sabotage::NoRwPort, "duplicate id", &expect!["78"]);
+    assert_found(Sabotage::NoRwPort, "duplicate id", &expect!["162"]);
 }
 
 #[test]
 fn without_doubt_an_old_request_undoes_an_acknowledged_write() {
-    assert_found(Sabotage::NoDoubt, "undone write", &expect!["17"]);
+    assert_found(Sabotage::NoDoubt, "undone write", &expect!["89"]);
 }
 
 #[test]
@@ -86,18 +86,18 @@ fn a_sweep_that_ignores_unclosed_origins_brings_keys_back_and_loses_extensions()
     let _without = without(Rule::Unclosed);
     // Only a write that does not repeat the deadline, as in release 0.1.0, can bring a key back.
     let _without_repeats = without(Rule::RepeatedDeadline);
-    assert_found(Sabotage::None, "expired key returns", &expect!["64"]);
-    assert_found(Sabotage::None, "extended TTL lost", &expect!["292"]);
+    assert_found(Sabotage::None, "expired key returns", &expect!["33"]);
+    assert_found(Sabotage::None, "extended TTL lost", &expect!["140"]);
 }
 
 #[test]
 fn each_fault_of_the_shell_is_found() {
     for (sabotage, known) in [
-        (Sabotage::AnswerBeforeWritten, expect!["37"]),
-        (Sabotage::AnswerBeforeDurable, expect!["94"]),
+        (Sabotage::AnswerBeforeWritten, expect!["686"]),
+        (Sabotage::AnswerBeforeDurable, expect!["26"]),
         (Sabotage::SyncThatLies, expect!["2"]),
-        (Sabotage::SameOrigin, expect!["37"]),
-        (Sabotage::ViewOutlivesRun, expect!["324"]),
+        (Sabotage::SameOrigin, expect!["48"]),
+        (Sabotage::ViewOutlivesRun, expect!["20"]),
         (Sabotage::BlindView, expect!["13"]),
         (Sabotage::AlwaysPartial, expect!["2"]),
         (Sabotage::LostRecords, expect!["2"]),
@@ -110,8 +110,8 @@ fn each_fault_of_the_shell_is_found() {
 fn each_of_these_rules_is_needed() {
     for (rule, known) in [
         (Rule::Idempotence, expect!["10"]),
-        (Rule::Contexts, expect!["692"]),
-        (Rule::Watermarks, expect!["30"]),
+        (Rule::Contexts, expect!["142"]),
+        (Rule::Watermarks, expect!["408"]),
     ] {
         println!("without {rule:?}");
         let _without = without(rule);
@@ -144,13 +144,13 @@ fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
     assert_needed(
         tandem_link::Rule::Commit,
         "shown record lost",
-        &expect!["1327"],
+        &expect!["2963"],
     );
 }
 
 #[test]
 fn a_quorum_without_leases_serves_stale_reads() {
-    assert_needed(tandem_link::Rule::Lease, "stale reply", &expect!["33567"]);
+    assert_needed(tandem_link::Rule::Lease, "stale reply", &expect!["8427"]);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn a_quorum_that_promotes_without_ballots_loses_what_it_has_shown() {
     assert_needed(
         tandem_link::Rule::Seal,
         "shown record lost",
-        &expect!["4511"],
+        &expect!["8935"],
     );
 }
 
@@ -167,7 +167,7 @@ fn a_quorum_that_merges_tails_has_concurrent_records() {
     assert_needed(
         tandem_link::Rule::Discard,
         "concurrent records",
-        &expect!["1327"],
+        &expect!["2963"],
     );
 }
 
@@ -185,11 +185,11 @@ fn each_rule_of_a_move_is_needed() {
     use tandem_link::Rule::{Agree, Closed, Complete, FirstMap, Intent, Leave};
     for (rule, class, known) in [
         (Leave, "shown record lost", expect!["1000000001"]),
-        (Agree, "two shards", expect!["1000000002"]),
-        (Closed, "two shards", expect!["1000000002"]),
-        (Complete, "shown record lost", expect!["1000000672"]),
-        (FirstMap, "no convergence", expect!["1000000001"]),
-        (Intent, "two shards", expect!["1000000239"]),
+        (Agree, "two shards", expect!["1000000000"]),
+        (Closed, "two shards", expect!["1000000006"]),
+        (Complete, "shown record lost", expect!["1000000595"]),
+        (FirstMap, "no convergence", expect!["1000000120"]),
+        (Intent, "two shards", expect!["1000000016"]),
     ] {
         let seeds = (FIRST_SHARDED..).take(SHARDED_SEEDS);
         assert_fails(Sabotage::Without(rule), seeds, &known, |found| {

@@ -20,6 +20,7 @@ pub(crate) struct Identity {
     /// The peers of its primary.
     pub(crate) group_peers: BTreeMap<usize, ServerId>,
     pub(crate) neighbours: Vec<Neighbour>,
+    pub(crate) expects_late_writes: bool,
     pub(crate) members: Vec<ServerId>,
     /// Ids of the other instances of its group.
     pub(crate) siblings: BTreeSet<InstanceId>,

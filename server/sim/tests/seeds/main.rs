@@ -111,7 +111,7 @@ const KINDS: &[Kind] = &[
         it.elections.is_some_and(|it| it.absence > 0)
     }),
     (FIRST_ELECTING, |it| {
-        it.elections.is_some_and(|it| it.needs_upgrade)
+        it.elections.is_some_and(|it| it.is_updated)
     }),
 ];
 

@@ -69,9 +69,7 @@ impl World {
             Err(failure) => return Err(failure),
         };
         self.take_boot_role(at);
-        if self.has_elections {
-            self.start_elector(at);
-        }
+        self.start_elector(at);
         let instance = &self.instances[at];
         for report in &reports {
             if !report.corruptions.is_empty() && !instance.is_damaged {

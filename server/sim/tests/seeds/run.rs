@@ -14,7 +14,7 @@ use tandem_support::tier;
 
 /// The seeds from this one up to [`FIRST_ELECTING`] are sharded clusters.
 pub(crate) const FIRST_SHARDED: u64 = 1_000_000_000;
-/// The seeds from this one on have elections and address books.
+/// The seeds from this one on add the faults that concern elections.
 pub(crate) const FIRST_ELECTING: u64 = 2_000_000_000;
 /// Time within which a world without faults has to converge. With the smallest batches, a full resync takes
 /// 15 s, and each one can cause the next along a line of groups.

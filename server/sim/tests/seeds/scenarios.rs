@@ -123,8 +123,8 @@ const SCENARIOS: &[(&str, &str)] = &[
          expect 5000 serving abcde",
     ),
     (
-        "upgrade",
-        "groups 3; upgrade; expect 60000 settled abc abc; absent; wait 300; crash abc; start bc; \
+        "rolling update",
+        "groups 3; update; expect 60000 settled abc abc; absent; wait 300; crash abc; start bc; \
          expect 3000 serving bc",
     ),
     (

@@ -7,7 +7,7 @@
 //! | `wait MS`, `wait MS MS` | Lets a fixed or a random time pass |
 //! | `expect MS CONDITION` | Waits for a condition of [`World::holds`], and fails if that takes longer |
 //! | `await MS CONDITION` | The same, without failing |
-//! | `absent`, `pause`, `scale N`, `upgrade` | Removes the operator, or edits the resource |
+//! | `absent`, `pause`, `scale N`, `update` | Removes the operator, or edits the resource |
 //! | `cut X Y`, `lag X Y`, `mute X Y`, `heal` | Blocks everything, only links, only calls, or nothing any more |
 //! | `prefer X Y`, `release X`, `appoint X Y` | `QUORUM PREFER` of voters or `Appointed`, and `QUORUM VOTERS` |
 //! | Others | Act on each instance of X; see [`World::act_on`] |
@@ -101,7 +101,7 @@ impl World {
             ["absent"] => self.dismiss_operator(u64::MAX),
             ["pause"] => self.pause_failover(true),
             ["scale", count] => self.scale(self.instances[cast.0[0]].group, number(count) as usize),
-            ["upgrade"] => self.upgrade(),
+            ["update"] => self.update_image(),
             ["heal"] => self.heal(),
             [verb @ ("cut" | "lag" | "mute"), some, others] => {
                 for one in cast.of(some) {

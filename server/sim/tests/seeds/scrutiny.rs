@@ -104,11 +104,9 @@ impl World {
             if let Some(failure) = self.scrutinies[group].violation.take() {
                 return Err(failure);
             }
-            if self.has_elections {
-                self.note_support(group);
-                self.check_challenge(group)?;
-                self.check_outage(group)?;
-            }
+            self.note_support(group);
+            self.check_challenge(group)?;
+            self.check_outage(group)?;
         }
         let original = self.instances.iter().filter(|it| !it.is_restored);
         let alarm = original

@@ -44,11 +44,11 @@ pub(crate) struct QuorumSettings {
     pub(crate) change_mode: usize,
 }
 
-/// The settings of a world whose instances can elect. Chances are per step, in a thousand.
+/// The settings of a world that puts elections to the test. Chances are per step, in a thousand.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct ElectionSettings {
-    /// Whether the world forms with a release that has no elections.
-    pub(crate) needs_upgrade: bool,
+    /// Whether a rolling update begins once the world has formed.
+    pub(crate) is_updated: bool,
     /// Periods without an operator.
     pub(crate) absence: usize,
     pub(crate) bad_link: usize,
@@ -190,7 +190,7 @@ impl Settings {
             self = self.with_fast_links();
         }
         let elections = ElectionSettings {
-            needs_upgrade: random.below(6) == 0,
+            is_updated: random.below(6) == 0,
             absence: random.pick(&[0, 4, 4, 30]),
             bad_link: random.pick(&[0, 5, 10]),
             terminate: random.pick(&[0, 5]),
@@ -207,10 +207,6 @@ impl Settings {
     fn for_script(script: &'static str, random: &mut Random) -> Self {
         let quorum = Self::rough(random).for_quorum(random);
         let groups = draw_groups(script, random);
-        let elections = ElectionSettings {
-            needs_upgrade: script.contains("upgrade"),
-            ..ElectionSettings::default()
-        };
         Self {
             has_hub: groups.len() == 3,
             groups,
@@ -219,7 +215,7 @@ impl Settings {
                 change_mode: 0,
                 ..it
             }),
-            elections: Some(elections),
+            elections: Some(ElectionSettings::default()),
             script: Some(script),
             steps: 0,
             step_ms_max: 40,

@@ -7,7 +7,10 @@ use crate::world::World;
 use tandem_link::role::StoredRole;
 use tandem_link::routing::Phase;
 use tandem_merge::OriginIndex;
-use tandem_proto::status::{self, DatabaseStatus, InstanceStatus, LinkStatus, RwStatus, VvRow};
+use tandem_proto::previous::True;
+use tandem_proto::status::{
+    self, ConflictsStatus, DatabaseStatus, InstanceStatus, LinkStatus, RwStatus, VvRow,
+};
 use tandem_store::Database;
 
 impl World {
@@ -23,6 +26,12 @@ impl World {
             let table = &instance.endpoint.reservations;
             table.status(store, now)
         });
+        let clients_gone_ms = if front.has_writers {
+            0
+        } else {
+            now.since(front.writer_seen_ms).max(1)
+        };
+        let neighbours = identity.neighbours.iter().cloned();
         InstanceStatus {
             format: 1,
             instance_id: instance.name.clone(),
@@ -58,12 +67,8 @@ impl World {
             volume: None,
             volume_full: is_full,
             clock_skew_ms: 0,
-            clients_gone_ms: Some(if front.has_writers {
-                0
-            } else {
-                now.since(front.writer_seen_ms).max(1)
-            }),
-            drained_ms: None,
+            clients_gone_ms,
+            drained_ms: clients_gone_ms,
             siblings: identity.siblings.iter().cloned().collect(),
             hub: self.is_hub(at),
             memory_bytes: 0,
@@ -76,17 +81,14 @@ impl World {
                 lingering: self.lingering(at),
             }),
             contacts: Box::default(),
-            conflicts: None,
-            sites: Some(Box::default()),
-            expects_late_writes: None,
+            conflicts: ConflictsStatus::default(),
+            sites: Box::default(),
+            expects_late_writes: identity.expects_late_writes,
             writes_set_aside_ms: None,
-            can_vote: true,
+            can_vote: True,
             level: None,
-            can_elect: instance.electing.is_some(),
-            neighbours: instance.electing.is_some().then(|| {
-                let stored = identity.neighbours.iter().cloned();
-                stored.map(|it| (it.instance_id, it.address)).collect()
-            }),
+            can_elect: True,
+            neighbours: neighbours.map(|it| (it.instance_id, it.address)).collect(),
             archive: None,
             quorum: instance
                 .is_voter()

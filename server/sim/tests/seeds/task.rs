@@ -162,9 +162,11 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
         Step::Members {
             server_ids,
             instances,
+            late_writes,
             ..
         } => {
             let mut commands = vec![Command::Members(server_ids.clone())];
+            commands.extend(late_writes.map(Command::LateWrites));
             commands.extend((!instances.is_empty()).then(|| Command::Instances(instances.clone())));
             commands
         }

@@ -1,4 +1,4 @@
-//! The faults and changes that only worlds with elections have.
+//! The faults and changes that put elections to the test.
 
 use crate::scrutiny::Scrutiny;
 use crate::tracker::Tracker;
@@ -16,7 +16,9 @@ impl World {
         let Some(settings) = self.settings.elections else {
             return;
         };
-        self.upgrade();
+        if settings.is_updated && !std::mem::replace(&mut self.has_begun_update, true) {
+            self.update_image();
+        }
         if self.random.in_thousand(settings.absence) {
             let until = self.now_ms + self.random.pick(&[2_000, 5_000, 60_000]);
             self.dismiss_operator(until);
@@ -34,15 +36,12 @@ impl World {
         }
     }
 
-    /// Begins the rolling update to the release with elections. A process that restarts for another reason gets it too.
-    pub(crate) fn upgrade(&mut self) {
-        if std::mem::replace(&mut self.has_elections, true) {
-            return;
-        }
+    /// Begins a rolling update of all pods.
+    pub(crate) fn update_image(&mut self) {
         for pod in self.operator.iter_mut().flat_map(|it| &mut it.pods) {
             pod.is_outdated = true;
         }
-        self.say(|| "the new image has elections".to_owned());
+        self.say(|| "the image has changed".to_owned());
     }
 
     pub(crate) fn dismiss_operator(&mut self, until: u64) {

@@ -41,8 +41,8 @@ pub(crate) struct World {
     pub(crate) operator: Option<Resource>,
     /// Set while no operator runs.
     pub(crate) absent_until_ms: Option<u64>,
-    /// Whether a process that starts now has elections and an address book. Otherwise it stands for an earlier release.
-    pub(crate) has_elections: bool,
+    /// Whether the rolling update of [`ElectionSettings`](crate::settings::ElectionSettings) has begun.
+    pub(crate) has_begun_update: bool,
     /// The hub, if it runs without Kubernetes.
     pub(crate) hub: Option<Hub>,
     pub(crate) calls: Calls,
@@ -114,7 +114,7 @@ impl World {
             hub: settings.has_relay.then(|| Hub::new(&settings.groups)),
             calls: Calls::default(),
             absent_until_ms: None,
-            has_elections: settings.elections.is_some_and(|it| !it.needs_upgrade),
+            has_begun_update: false,
             scrutinies: settings
                 .groups
                 .iter()
@@ -226,11 +226,9 @@ impl World {
             if self.can_reach(at, at) {
                 let _turn = tracing::info_span!("turn", of = %self.instances[at].name).entered();
                 self.tend_quorum(at);
-                if self.instances[at].electing.is_some() {
-                    self.tend_book(at);
-                    self.tend_elector(at);
-                    self.tend_route(at);
-                }
+                self.tend_book(at);
+                self.tend_elector(at);
+                self.tend_route(at);
                 self.tend_partitions(at)?;
                 self.release(at)?;
                 self.confirm(at);

@@ -92,6 +92,18 @@ impl World {
         self.execute_command(step)
     }
 
+    fn set_members(
+        &mut self,
+        instance: &InstanceName,
+        server_ids: &[ServerId],
+        late_writes: Option<bool>,
+    ) -> Result<(), String> {
+        let target = self.instances.get_mut(instance).ok_or("unknown")?;
+        target.members = server_ids.to_vec();
+        target.expects_late_writes = late_writes.unwrap_or(target.expects_late_writes);
+        Ok(())
+    }
+
     fn execute_command(&mut self, step: &Step) -> Result<Result<(), String>, String> {
         match step {
             Step::Promote {
@@ -141,12 +153,9 @@ impl World {
             Step::Members {
                 instance,
                 server_ids,
+                late_writes,
                 ..
-            } => {
-                let target = self.instances.get_mut(instance).ok_or("unknown")?;
-                target.members.clone_from(server_ids);
-                Ok(Ok(()))
-            }
+            } => self.set_members(instance, server_ids, *late_writes).map(Ok),
             Step::FullResync {
                 instance,
                 source,
@@ -203,6 +212,7 @@ impl World {
                 data: BTreeMap::new(),
                 links: BTreeMap::new(),
                 members: Vec::new(),
+                expects_late_writes: false,
                 answer: None,
                 missed: 0,
                 revision: 0,

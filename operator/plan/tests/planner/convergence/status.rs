@@ -1,25 +1,15 @@
 //! The answer of a simulated instance to a probe.
 
 use tandem_api::InstanceName;
-use tandem_proto::status::{DatabaseStatus, InstanceStatus, LinkStatus, VvRow};
+use tandem_proto::previous::True;
+use tandem_proto::status::{ConflictsStatus, DatabaseStatus, InstanceStatus, LinkStatus, VvRow};
 use tandem_proto::{ServerId, StoredDatabase};
 
-use super::world::{World, address};
+use super::world::{Instance, World, address};
 
 impl World {
     pub(crate) fn status(&self, name: &InstanceName) -> InstanceStatus {
         let instance = &self.instances[name];
-        let rows = instance
-            .data
-            .iter()
-            .map(|((server_id, epoch, incarnation), high)| VvRow {
-                server_id: *server_id,
-                epoch: *epoch,
-                incarnation: format!("{incarnation:016x}"),
-                high: *high,
-                holes: Vec::new(),
-            })
-            .collect();
         let links = instance
             .links
             .iter()
@@ -40,6 +30,7 @@ impl World {
                 transfer: None,
             })
             .collect();
+        let others = self.instances.keys().filter(|it| *it != name);
         InstanceStatus {
             format: 1,
             instance_id: name.as_str().into(),
@@ -59,7 +50,7 @@ impl World {
             databases: vec![DatabaseStatus {
                 database: StoredDatabase(0),
                 selected_as: None,
-                version_vector: rows,
+                version_vector: version_vector(instance),
                 segment: 0,
                 offset: 0,
                 keys: 0,
@@ -77,23 +68,35 @@ impl World {
             clock_skew_ms: 0,
             memory_bytes: 0,
             disk_bytes: 0,
-            clients_gone_ms: self.lingers.then(|| self.clients_gone_ms(name)),
-            drained_ms: None,
+            clients_gone_ms: self.clients_gone_ms(name),
+            drained_ms: self.clients_gone_ms(name),
             siblings: Vec::new(),
             hub: false,
             cluster: None,
             rw: None,
             contacts: Box::default(),
-            conflicts: None,
-            sites: Some(Box::default()),
-            expects_late_writes: None,
+            conflicts: ConflictsStatus::default(),
+            sites: Box::default(),
+            expects_late_writes: instance.expects_late_writes,
             writes_set_aside_ms: None,
-            can_vote: true,
-            neighbours: None,
-            can_elect: true,
+            can_vote: True,
+            neighbours: others.map(|it| (it.as_str().into(), address(it))).collect(),
+            can_elect: True,
             level: None,
             quorum: instance.quorum.clone(),
             archive: None,
         }
     }
+}
+
+fn version_vector(instance: &Instance) -> Vec<VvRow> {
+    let origins = instance.data.iter();
+    let rows = origins.map(|((server_id, epoch, incarnation), high)| VvRow {
+        server_id: *server_id,
+        epoch: *epoch,
+        incarnation: format!("{incarnation:016x}"),
+        high: *high,
+        holes: Vec::new(),
+    });
+    rows.collect()
 }

@@ -32,6 +32,7 @@ pub(crate) struct Instance {
     pub(crate) data: BTreeMap<Origin, u64>,
     pub(crate) links: BTreeMap<InstanceName, Link>,
     pub(crate) members: Vec<ServerId>,
+    pub(crate) expects_late_writes: bool,
     pub(crate) answer: Option<(InstanceStatus, u64)>,
     pub(crate) missed: u32,
     /// Revision of the specification that its pod was created from.
@@ -387,6 +388,7 @@ impl World {
             silent_ms: self.now.saturating_sub(since),
             missed_probes: instance.missed,
             probe_error: None,
+            is_too_old: false,
             is_idle: false,
             allowance: self
                 .stalls

@@ -7,16 +7,15 @@ use super::pair::world;
 fn only_an_instance_that_lacks_an_address_is_given_it() {
     let lost = ", neighbours: {dm-a-1: {host: old, port: 7012}}";
     let informed = ", neighbours: {dm-a-0: {host: h, port: 7011}}";
-    let earlier_release = "";
-    let plan = world("", [lost, informed, ", neighbours: {}", earlier_release]);
+    let plan = world("", [lost, informed, "", ""]);
     assert_eq!(steps(&plan), ["meet dm-a-0: dm-a-1"]);
 }
 
 #[test]
 fn a_link_that_works_at_another_address_is_left_alone() {
-    let working = ", neighbours: {}, link_host: new";
+    let working = ", link_host: new";
     assert_eq!(steps(&world("", ["", working, working, ""])), [""; 0]);
-    let broken = ", neighbours: {}, link_host: new, link: connecting";
+    let broken = ", link_host: new, link: connecting";
     assert_eq!(
         steps(&world("", ["", broken, broken, ""])),
         [

@@ -7,7 +7,7 @@ use tandem_plan::fleet::FleetPlan;
 use super::fixture::{plan_of, single_plan_of};
 use super::inspect::{claimant, message, reason, steps, target};
 use super::pair::{HEALTHY_PAIR, pair, world};
-use super::voters::voters;
+use super::voters::{appointed, voters};
 
 /// The kubelet's probe passes.
 const UNSEEN: &str = ", age: 20000, missed: 80, placement: {ready: true}";
@@ -107,7 +107,7 @@ instances:
 #[test]
 fn a_witness_that_the_operator_is_losing_too_does_not_vote_by_the_age_of_its_answer() {
     let primary = ", age: 650, missed: 2";
-    let claim = |replica| claimant(&voters("", [primary, replica, replica])).is_some();
+    let claim = |replica| claimant(&appointed("", [primary, replica, replica])).is_some();
     assert!(!claim(", age: 550, missed: 1, contact: 100"));
     assert!(claim(", age: 200, contact: 450"));
 }

@@ -95,8 +95,6 @@ fn a_primary_that_hands_over_takes_writes_until_no_node_sends_it_clients() {
         assert_eq!(steps(&back), ["disconnect dm-a-0"]);
     }
     assert_eq!(steps(&leaving(1200, ", clients_gone: 500")), [SWITCHOVER]);
-    // An older release does not report its clients, and gets the time that nodes usually need.
-    assert_eq!(steps(&leaving(1200, "")), [SWITCHOVER]);
     // A pod that is being deleted ends soon, even with connected clients.
     let ending = ", clients_gone: 0, placement: {terminating: true}";
     assert_eq!(steps(&leaving(1499, ending)), ["disconnect dm-a-0"]);

@@ -10,6 +10,7 @@ use tandem_plan::duplication::{
 };
 use tandem_plan::fleet::Fleet;
 use tandem_plan::{Kind as _, Observed, Request, RequestKind};
+use tandem_proto::previous::True;
 use tandem_proto::status::duplication::{
     ClusterStatus, DefinitionKind, DuplicationStatus, Phase, RemoteStatus, Terms,
 };
@@ -78,7 +79,7 @@ impl World {
                 gateway: ServerId(1),
                 remotes: vec![remote],
                 duplications: vec![duplication],
-                accepts_initial_writer: true,
+                accepts_initial_writer: True,
             }),
             requests: Vec::new(),
             planner: Planner::default(),
@@ -221,14 +222,12 @@ fn the_lag_is_that_of_the_cluster_that_is_further_behind() {
 }
 
 #[test]
-fn a_new_database_is_added_with_its_writer_if_the_servers_know_the_option() {
+fn a_new_database_is_added_with_its_writer() {
     let add = "ADD 0 tj TARGET 0 DIRECTION both KEEPBYTES 0 KEEPSECONDS 0";
     let mut world = World::streaming();
     world.object().spec.writer = "tj".into();
     world.cluster().duplications.clear();
     assert_eq!(world.after(1), [format!("{add} WRITER tj")]);
-    world.cluster().accepts_initial_writer = false;
-    assert_eq!(world.after(1), [add]);
 }
 
 #[test]
@@ -370,7 +369,6 @@ fn other_clusters_reach_all_voters_only_while_those_elect_and_are_in_sync() {
             let mut seen = answering(name);
             let status = &mut seen.answer.as_mut().unwrap().status;
             status.instance_id = name.as_str().into();
-            status.can_elect = true;
             status.cluster = world.cluster.clone().map(Box::new);
             let quorum = status.quorum.get_or_insert_default();
             quorum.charter.get_or_insert_default().mode = mode;

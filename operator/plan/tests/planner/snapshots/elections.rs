@@ -6,8 +6,7 @@ use tandem_plan::report::FailoverReport;
 use tandem_plan::{Observed, Step, Trouble};
 use tandem_proto::Epoch;
 use tandem_proto::status::quorum::{
-    Charter, Election, ElectionCause, ElectionMode, ElectionTiming, LeaderStatus, QuorumStatus,
-    Stamp, Term,
+    Charter, Election, ElectionCause, ElectionMode, LeaderStatus, QuorumStatus, Term,
 };
 use tandem_proto::status::{InstanceStatus, Role, Route, RwStatus};
 
@@ -138,28 +137,7 @@ impl Trio<'_> {
 /// Plans for three voters with a settled, automatic charter.
 fn plan(head: &str, fields: [&str; 3], edit: impl FnOnce(&mut Trio<'_>)) -> FleetPlan {
     edited_plan_of(&voters_yaml(head, fields), |observed| {
-        let mut trio = Trio(observed);
-        trio.leader().is_settled = true;
-        let charter = Charter {
-            stamp: Stamp {
-                term: term(1),
-                version: 1,
-            },
-            voters: trio.leader().voters.clone(),
-            mode: ElectionMode::Automatic,
-            priorities: NAMES.into_iter().map(|it| (it.into(), 100)).collect(),
-            timing: ElectionTiming {
-                cooldown_ms: 3000,
-                ..ElectionTiming::default()
-            },
-            ..Charter::default()
-        };
-        for at in 0..3 {
-            trio.status(at).can_elect = true;
-            trio.voter(at).promised_to = NAMES[0].into();
-            trio.voter(at).charter = Some(Box::new(charter.clone()));
-        }
-        edit(&mut trio);
+        edit(&mut Trio(observed));
     })
 }
 
@@ -168,22 +146,14 @@ fn elections(plan: &FleetPlan) -> &str {
 }
 
 #[test]
-fn a_group_elects_while_all_its_voters_can() {
-    let upgraded = plan("", HEALTHY, |it| it.set_mode(ElectionMode::Appointed));
-    assert_eq!(steps(&upgraded), [AUTOMATIC]);
-    assert_eq!(elections(&upgraded), "Off");
+fn a_group_of_three_voters_is_told_to_elect() {
+    let appointed = plan("", HEALTHY, |it| it.set_mode(ElectionMode::Appointed));
+    assert_eq!(steps(&appointed), [AUTOMATIC]);
+    assert_eq!(elections(&appointed), "Off");
 
     let settled = plan("", HEALTHY, |_| ());
     assert!(settled.is_idle(), "{settled}");
     assert_eq!(elections(&settled), "Automatic");
-
-    let outdated = ["", ", placement: {outdated: image}", ""];
-    let rollback = plan("", outdated, |it| it.status(2).can_elect = false);
-    assert_eq!(steps(&rollback), [APPOINTED]);
-    assert_eq!(
-        rollback.status.groups[0].elections_reason,
-        "the image of sm-a-2 has no elections; update it"
-    );
 }
 
 #[test]
@@ -227,17 +197,13 @@ fn after_a_hang_rw_changes_once_and_the_inherited_route_stands() {
         it.promise(2, 2);
     });
     assert_eq!(target(&standing, "sm-rw"), "sm-a-2");
-    let won = |can_elect| {
-        plan("", HUNG, |it| {
-            it.route_all();
-            it.elect(2, ElectionCause::Silent, 900);
-            it.route(2, 2, 2);
-            it.status(1).can_elect = can_elect;
-        })
-    };
-    assert_eq!(target(&won(true), "sm-rw"), "sm-a-2");
-    assert_eq!(steps(&won(true)), ["forward -rw: sm-a-1 revision 4"]);
-    assert!(steps(&won(false)).contains(&"take -rw: sm-a-2".to_owned()));
+    let won = plan("", HUNG, |it| {
+        it.route_all();
+        it.elect(2, ElectionCause::Silent, 900);
+        it.route(2, 2, 2);
+    });
+    assert_eq!(target(&won, "sm-rw"), "sm-a-2");
+    assert_eq!(steps(&won), ["forward -rw: sm-a-1 revision 4"]);
 }
 
 #[test]
@@ -365,11 +331,7 @@ fn the_planner_promotes_where_no_voter_would_stand() {
     let unfenced = plan("", HUNG, |it| {
         it.charters(|charter| charter.priorities.values_mut().for_each(|it| *it = 0));
     });
-    let mixed = plan("", HUNG, |it| it.status(2).can_elect = false);
-    assert_eq!(
-        [&unpaused, &unfenced, &mixed].map(claimant),
-        [Some("sm-a-1"); 3]
-    );
+    assert_eq!([&unpaused, &unfenced].map(claimant), [Some("sm-a-1"); 2]);
 }
 
 #[test]

@@ -149,6 +149,9 @@ fn plan_for<K: Kind, S>(
     }
     let free = fixture.free.into_iter();
     let free = free.map(|(name, zone)| FreeNode { name, zone });
+    let instances = fixture.instances.iter();
+    let informed = instances.filter(|(_, it)| it.neighbours.is_none());
+    let informed: Vec<InstanceName> = informed.map(|(name, _)| name.clone()).collect();
     let mut observed = Observed {
         instances: fixture
             .instances
@@ -194,9 +197,27 @@ fn plan_for<K: Kind, S>(
         obstacles: fixture.obstacles,
     };
     edit(&mut observed);
+    tell_addresses(&mut observed, &informed);
     let plan = K::plan(&valid, &observed, &fixture.conditions, NOW_MS);
     assert_eq!(plan.violations(&observed), Vec::<String>::new(), "{plan}");
     plan
+}
+
+/// Gives these instances the addresses of all.
+fn tell_addresses(observed: &mut Observed, names: &[InstanceName]) {
+    let all = observed.instances.values();
+    let entries =
+        all.filter_map(|it| Some((it.last_status()?.instance_id.clone(), it.address.clone())));
+    let addresses: BTreeMap<_, _> = entries.collect();
+    for name in names {
+        if let Some(answer) = observed
+            .instances
+            .get_mut(name)
+            .and_then(|it| it.answer.as_mut())
+        {
+            answer.status.neighbours.clone_from(&addresses);
+        }
+    }
 }
 
 /// Returns the plan for a fixture of a `DoubleMaster`, as text.

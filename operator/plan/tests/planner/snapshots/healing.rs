@@ -8,7 +8,7 @@ use tandem_proto::shards::{Assignment, Map, Partition, ShardStatus};
 use super::fixture::{edited_plan_of, plan_of, single_plan_of};
 use super::inspect::{claimant, message, reason, steps};
 use super::pair::HEALTHY_PAIR;
-use super::voters::voters;
+use super::voters::{appointed, voters};
 
 const UNMERGED: &str = ", which may have unmerged writes";
 const GONE: &str = ", unknown: true, age: 9000, missed: 9, placement: {trouble: {node_lost: {node: n3, is_gone: true}}, away_ms: 600000}";
@@ -26,7 +26,8 @@ fn a_voter_on_a_lost_node_gets_a_new_volume_when_the_time_is_up() {
         voters(never, ["", "", GONE]),
         voters("", [", damage: bit", ", damage: bit", GONE]),
     ] {
-        assert!(steps(&plan).is_empty(), "{plan}");
+        let are_preferences = steps(&plan).iter().all(|it| it.starts_with("prefer"));
+        assert!(are_preferences, "{plan}");
     }
 }
 
@@ -137,9 +138,12 @@ fn a_primary_with_a_defect_hands_over_to_a_replica_without_one() {
         assert!(!plan.status.members[2].eligible);
 
         let crashed = ", exited: 5";
-        assert_eq!(claimant(&voters("", [crashed, defect, ""])), Some("sm-a-2"));
         assert_eq!(
-            claimant(&voters("", [crashed, defect, defect])),
+            claimant(&appointed("", [crashed, defect, ""])),
+            Some("sm-a-2")
+        );
+        assert_eq!(
+            claimant(&appointed("", [crashed, defect, defect])),
             Some("sm-a-1")
         );
     }
@@ -319,12 +323,11 @@ fn a_salvage_keeps_the_writes_of_a_partition_that_has_moved() {
 fn a_group_forgets_a_volume_but_expects_its_writes_for_a_while() {
     let stopped = "retained: {sm-a-1: {serverId: 1, epoch: 1}}";
     for (rest, age_ms, is_on, change) in [
-        ("", Some(0), Some(false), ", late writes on"),
-        ("", Some(EXPECTED_FOR_MS - 1), Some(true), ""),
-        ("", Some(EXPECTED_FOR_MS), Some(true), ", late writes off"),
-        ("", None, Some(true), ", late writes off"),
-        ("", Some(0), None, ""),
-        (stopped, None, Some(false), ", late writes on"),
+        ("", Some(0), false, ", late writes on"),
+        ("", Some(EXPECTED_FOR_MS - 1), true, ""),
+        ("", Some(EXPECTED_FOR_MS), true, ", late writes off"),
+        ("", None, true, ", late writes off"),
+        (stopped, None, false, ", late writes on"),
     ] {
         let yaml = format!(
             "

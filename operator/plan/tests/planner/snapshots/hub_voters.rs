@@ -54,7 +54,6 @@ fn quorum(fields: [&str; 3], in_sync: usize) -> FleetPlan {
     };
     let claim = format!(", voters: [{}]", VOTERS.join(", "));
     plan(&claim, fields, |status| {
-        status.can_elect = true;
         status.quorum = Some(QuorumStatus {
             promised: term,
             synced: term,
@@ -70,30 +69,17 @@ fn next_claim(plan: &FleetPlan) -> Option<(&str, bool)> {
     Some((claim.instance.as_str(), claim.electorate.is_some()))
 }
 
-/// Gives a status the marks of the current release.
-fn make_current(status: &mut InstanceStatus) {
-    status.can_elect = true;
-    status.sites = Some(Box::default());
-}
-
 #[test]
 fn a_healthy_hub_becomes_a_quorum() {
-    let plan = plan("", [""; 3], make_current);
+    let plan = plan("", [""; 3], |_| ());
     assert_eq!(next_claim(&plan), Some(("shop-hub-0", true)), "{plan}");
 }
 
 #[test]
 fn a_hub_does_not_wait_for_quorum_mode_while_an_instance_cannot_vote() {
-    let outdated = plan("", [""; 3], |it| {
-        make_current(it);
-        it.can_elect = it.role.is_primary();
-    });
-    let previous = plan("", [""; 3], |it| it.can_elect = true);
-    let incomplete = plan("", ["", "", SILENT], make_current);
-    for plan in [outdated, previous, incomplete] {
-        assert_eq!(next_claim(&plan), None, "{plan}");
-        assert!(!plan.to_string().contains("to take effect"), "{plan}");
-    }
+    let plan = plan("", ["", "", SILENT], |_| ());
+    assert_eq!(next_claim(&plan), None, "{plan}");
+    assert!(!plan.to_string().contains("to take effect"), "{plan}");
 }
 
 #[test]

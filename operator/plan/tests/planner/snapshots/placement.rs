@@ -59,14 +59,23 @@ fn leader(observed: &mut Observed) -> &mut LeaderStatus {
         .expect("in the fixture")
 }
 
-/// Gives the successor the seat of `sm-a-1`, in the claim and on the primary.
+/// Gives the successor the seat of `sm-a-1`, in the claim, on the primary and in the charter.
 fn seat(observed: &mut Observed) {
     electorate(observed)
         .seats
         .insert(name("sm-a-1"), "sm-a-101".into());
     let voters = electorate(observed).voters();
     leader(observed).in_sync.clone_from(&voters.current);
-    leader(observed).voters = voters;
+    leader(observed).voters = voters.clone();
+    let answers = observed
+        .instances
+        .values_mut()
+        .filter_map(|it| it.answer.as_mut());
+    for charter in answers.filter_map(|it| it.status.quorum.as_mut()?.charter.as_mut()) {
+        charter.voters = voters.clone();
+        charter.priorities.retain(|id, _| voters.contains(id));
+        charter.priorities.insert("sm-a-101".into(), 0);
+    }
 }
 
 /// Returns the id to which a plan gives the seat of `sm-a-1`.

@@ -5,7 +5,7 @@ use tandem_plan::events::Reason;
 use super::fixture::plan_of;
 use super::inspect::{claimant, reason, steps, target};
 use super::pair::{FIRST_CLAIMS, HEALTHY_PAIR, pair, world};
-use super::voters::voters;
+use super::voters::appointed;
 
 const LEAVING: &str = ", placement: {leaving: node n1 is cordoned}";
 const ROUTED: &str = "since_routed_ms: {dm-a-0: 0, dm-b-0: 0}";
@@ -74,7 +74,7 @@ fn a_scale_down_that_ends_the_default_quorum_is_reported() {
         ("spec: {replicas: 1, sync: {mode: Async}}", false),
         ("spec: {replicas: 2}", false),
     ] {
-        let plan = voters(spec, [""; 3]);
+        let plan = appointed(spec, [""; 3]);
         let warns = plan
             .events
             .iter()

@@ -3,9 +3,9 @@
 use tandem_plan::fleet::FleetPlan;
 
 use super::fixture::single_plan_of;
-use super::inspect::{claimant, message, reason, steps, target};
+use super::inspect::{claimant, message, reason, state, steps, target};
 use super::pair::world;
-use super::voters::voters;
+use super::voters::{appointed, voters};
 
 const HOLES: &str = ", not_eligible: database 0 has holes";
 
@@ -28,10 +28,11 @@ const ASYNC: &str = "spec: {replicas: 1}";
 fn a_group_is_redundant_only_if_a_crash_of_its_primary_leads_to_a_promotion() {
     type Kind<'k> = &'k dyn Fn(&str, &str) -> FleetPlan;
     let paused = "spec: {replicas: 1, maintenance: {pauseFailover: true}}";
-    let kinds: [Kind<'_>; 4] = [
+    let kinds: [Kind<'_>; 5] = [
         &|primary, replica| with_one_replica(ASYNC, [primary, replica]),
         &|primary, replica| with_one_replica(paused, [primary, replica]),
         &|primary, replica| voters("", [primary, replica, replica]),
+        &|primary, replica| appointed("", [primary, replica, replica]),
         &|primary, replica| world("", [primary, replica, "", ""]),
     ];
     for plan in kinds {
@@ -43,7 +44,9 @@ fn a_group_is_redundant_only_if_a_crash_of_its_primary_leads_to_a_promotion() {
             ", placement: {terminating: true}",
         ] {
             let healthy = plan("", replica);
-            let is_promoted = claimant(&plan(", exited: 5", replica)).is_some();
+            let crashed = plan(", exited: 5", replica);
+            let is_promoted =
+                claimant(&crashed).is_some() || state(&crashed).starts_with("electing");
             let is_redundant = healthy.status.holds("Redundant");
             assert_eq!(is_redundant, is_promoted, "{replica}\n{healthy}");
         }

@@ -4,7 +4,6 @@ use tandem_api::InstanceName;
 use tandem_plan::Observed;
 use tandem_plan::fleet::FleetPlan;
 use tandem_proto::status::InstanceStatus;
-use tandem_proto::status::sites::SitesStatus;
 
 use super::fixture::{edited_pair_plan_of, edited_plan_of};
 use super::inspect::{claimant, message, target};
@@ -23,10 +22,7 @@ fn status<'o>(observed: &'o mut Observed, name: &str) -> &'o mut InstanceStatus 
 fn with_returning(names: &[&str]) -> FleetPlan {
     edited_pair_plan_of(&pair(HEALTHY_PAIR, [ALL_WRITES; 4]), |observed| {
         for name in names {
-            status(observed, name).sites = Some(Box::new(SitesStatus {
-                returning: Some("it waits".into()),
-                ..SitesStatus::default()
-            }));
+            status(observed, name).sites.returning = Some("it waits".into());
         }
     })
 }

@@ -113,14 +113,14 @@ fn a_former_holder_that_returns_forwards_and_does_not_get_the_service_back() {
 }
 
 #[test]
-fn a_master_of_an_earlier_release_gets_the_service_at_once_and_the_others_forward_to_it() {
+fn a_master_without_the_port_gets_the_service_at_once_and_the_others_forward_to_it() {
     let plan = world("", [&[HOLDS, LEAVING].concat(), "", "", ""]);
     assert_eq!(steps(&plan), ["forward -rw: dm-a-0 revision 5"]);
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
 }
 
 #[test]
-fn a_holder_that_wakes_up_does_not_get_the_service_back_from_an_earlier_release() {
+fn a_holder_that_wakes_up_does_not_get_the_service_back_from_a_master_without_the_port() {
     let plan = world("", ["", "", HAS_TAKEN, ""]);
     assert_eq!(steps(&plan), ["forward -rw: dm-b-0 revision 6"]);
     assert_eq!(target(&plan, "dm-rw"), "dm-a-0");
@@ -246,5 +246,5 @@ since_slot_routed_ms: {{dm-a-0: {left_ms}}}"
     assert_eq!(steps_after(900, 0), [""; 0]);
     assert_eq!(steps_after(1200, 0), ["disconnect dm-a-0"]);
     assert_eq!(steps_after(1700, 500), [SWITCHOVER]);
-    assert_eq!(steps_after(10_000, 0), [SWITCHOVER]);
+    assert_eq!(steps_after(10_000, 0), ["disconnect dm-a-0"]);
 }

@@ -241,9 +241,9 @@ fn an_empty_voter_is_promoted_if_the_only_record_was_never_committed() {
 spec: {}
 claims: {a: {epoch: 2, instance: sm-a-1, voters: [sm-a-0, sm-a-1, sm-a-2]}}
 instances:
-  sm-a-0: {epoch: 1, votes: true, members: [1], holds: {1: 1}}
+  sm-a-0: {epoch: 1, votes: true, appointed: true, members: [1], holds: {1: 1}}
   sm-a-1: {directory: new-1, members: [1]}
-  sm-a-2: {role: replica, epoch: 2, votes: true, members: [1], follows: sm-a-1}
+  sm-a-2: {role: replica, epoch: 2, votes: true, appointed: true, members: [1], follows: sm-a-1}
 ",
     );
     assert!(
@@ -284,8 +284,8 @@ spec: {{}}
 claims: {{a: {{epoch: 2, instance: sm-a-2, age: 50, voters: [sm-a-0, sm-a-1, sm-a-2]}}}}
 instances:
   sm-a-0: {{directory: new-0, members: [1]}}
-  sm-a-1: {{role: replica, epoch: 1, votes: {has_voted}, members: [1], follows: sm-a-0, not_eligible: unfinished}}
-  sm-a-2: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 8}}}}
+  sm-a-1: {{role: replica, epoch: 1, votes: {has_voted}, appointed: true, members: [1], follows: sm-a-0, not_eligible: unfinished}}
+  sm-a-2: {{role: replica, epoch: 1, votes: true, appointed: true, members: [1], follows: sm-a-0, holds: {{1: 8}}}}
 "
         ))
     };

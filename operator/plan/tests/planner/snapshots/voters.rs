@@ -4,9 +4,15 @@ use tandem_plan::fleet::FleetPlan;
 
 use super::fixture::single_plan_of;
 
-/// Plans for three voters. `head` adds entries to the fixture, and the others add fields to the instances.
+/// Plans for three voters that elect. `head` adds entries to the fixture, and the others add fields to the instances.
 pub(crate) fn voters(head: &str, fields: [&str; 3]) -> FleetPlan {
     single_plan_of(&voters_yaml(head, fields))
+}
+
+/// Like [`voters`], before they have a charter. The operator then replaces their primary.
+pub(crate) fn appointed(head: &str, fields: [&str; 3]) -> FleetPlan {
+    let fields = fields.map(|it| format!(", appointed: true{it}"));
+    voters(head, fields.each_ref().map(String::as_str))
 }
 
 /// Returns the fixture of [`voters`].

@@ -19,7 +19,7 @@ fn status(server_id: u32, role: &str, epoch: u64, members: &[u32]) -> InstanceSt
         "server_id": server_id, "epoch": epoch, "incarnation": null, "role": role, "writable": true,
         "not_writable_reason": null, "eligible": true, "not_eligible_reason": null, "priority": 100,
         "now_ms": 0, "uptime_ms": 0, "pid": 7, "receivers": [], "members": members, "databases": [],
-        "links": [], "last_sync_age_ms": 0, "poisoned": false,
+        "links": [], "last_sync_age_ms": 0, "poisoned": false, "sites": {},
     });
     serde_json::from_value(value).unwrap()
 }

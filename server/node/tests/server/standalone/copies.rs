@@ -41,7 +41,7 @@ fn a_copy_of_the_whole_group_stays_among_itself() {
     let mut client = copies[await_group(&copies)].client();
     client.expect(&[("KEYS *", "[key]"), ("FLUSHALL", "OK")]);
     for copy in &copies {
-        let neighbours = copy.status().neighbours.unwrap();
+        let neighbours = copy.status().neighbours;
         let is_copy = |port| copies.iter().any(|it| it.port == port);
         assert!(neighbours.values().all(|it| is_copy(it.port)));
     }
