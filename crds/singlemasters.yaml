@@ -921,18 +921,6 @@ spec:
                   startupGraceMs: 3000
                 description: Failure detection and failover timing.
                 properties:
-                  apartMs:
-                    description: Deprecated name of `spreadDelayMs`.
-                    maximum: 86400000.0
-                    minimum: 0.0
-                    nullable: true
-                    type: integer
-                  assembleMs:
-                    description: Deprecated name of `startupGraceMs`.
-                    maximum: 3600000.0
-                    minimum: 0.0
-                    nullable: true
-                    type: integer
                   collectMs:
                     default: 1000
                     description: |-
@@ -965,12 +953,6 @@ spec:
                     maximum: 600000.0
                     minimum: 100.0
                     type: integer
-                  openMs:
-                    description: Deprecated name of `promotionTimeoutMs`.
-                    maximum: 3600000.0
-                    minimum: 1000.0
-                    nullable: true
-                    type: integer
                   probeIntervalMs:
                     default: 250
                     description: Interval between two probes of an instance.
@@ -983,12 +965,6 @@ spec:
                       failed attempt. Defaults to `collectMs` + `startupGraceMs` + 2 * `hangTimeoutMs`, at least 2000.
                     maximum: 3600000.0
                     minimum: 1000.0
-                    nullable: true
-                    type: integer
-                  quietMs:
-                    description: Deprecated name of `failoverCooldownMs`.
-                    maximum: 3600000.0
-                    minimum: 0.0
                     nullable: true
                     type: integer
                   replaceLostAfterMs:
@@ -1022,8 +998,6 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
-                - message: openMs must be at least collectMs + hangTimeoutMs
-                  rule: has(self.promotionTimeoutMs) || !has(self.openMs) || self.openMs >= self.collectMs + self.hangTimeoutMs
                 - message: hangTimeoutMs must be at least twice probeIntervalMs
                   rule: self.hangTimeoutMs >= 2 * self.probeIntervalMs
                 - message: promotionTimeoutMs must be at least collectMs + hangTimeoutMs
@@ -2521,11 +2495,6 @@ spec:
                     default: ""
                     description: Location of the full report.
                     type: string
-                  rwOutageMs:
-                    description: Former name of `rwSwitchMs`. It is not the outage that clients see.
-                    minimum: 0.0
-                    nullable: true
-                    type: integer
                   rwSwitchMs:
                     description: |-
                       Milliseconds until the operator had pointed `-rw` at another primary, if it had routed to the old
@@ -2581,11 +2550,6 @@ spec:
                     default: ""
                     description: Location of the full report.
                     type: string
-                  rwOutageMs:
-                    description: Former name of `rwSwitchMs`. It is not the outage that clients see.
-                    minimum: 0.0
-                    nullable: true
-                    type: integer
                   rwSwitchMs:
                     description: |-
                       Milliseconds until the operator had pointed `-rw` at another primary, if it had routed to the old

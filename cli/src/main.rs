@@ -29,6 +29,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Parser, Subcommand};
 use tandem_config::deployment::{self, LINK_SECRET_VARIABLE};
 use tandem_hub::HubConfig;
@@ -107,8 +108,8 @@ enum Command {
         /// Delete all data in the directory first
         #[arg(long)]
         reset: bool,
-        /// Multiply all failure detection timeouts, for a busy machine. The alias is deprecated
-        #[arg(long, visible_alias = "patience", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=100))]
+        /// Multiply all failure detection timeouts, for a busy machine
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=100))]
         timeout_factor: u64,
     },
     /// Show the status of the instances that `tandem local` runs
@@ -135,6 +136,24 @@ enum Command {
     Kubectl(tandem_plugin::Arguments),
 }
 
+/// Adds a tip to the error for an option that has a successor.
+fn with_successor(mut error: clap::Error) -> clap::Error {
+    let subcommand = ARGUMENTS.get(1).and_then(|word| word.to_str());
+    let unknown = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let successor = match (subcommand, unknown.as_deref()) {
+        (Some("import"), Some("--host" | "--port")) => "--server HOST:PORT",
+        (Some("local"), Some("--patience")) => "--timeout-factor",
+        _ => return error,
+    };
+    let tip = format!("use '{successor}' instead");
+    error.remove(ContextKind::SuggestedArg);
+    error.insert(
+        ContextKind::Suggested,
+        ContextValue::StyledStrs(vec![tip.into()]),
+    );
+    error
+}
+
 fn main() -> ExitCode {
     allocator::configure();
     name_service::configure();
@@ -145,7 +164,8 @@ fn main() -> ExitCode {
     let command = if tandem_plugin::is_plugin_name(ARGUMENTS.first().map(OsString::as_os_str)) {
         Command::Kubectl(tandem_plugin::parse_arguments())
     } else {
-        Cli::parse().command
+        let parsed = Cli::try_parse().map_err(with_successor);
+        parsed.unwrap_or_else(|error| error.exit()).command
     };
     command_line::hide_secrets(&ARGUMENTS);
     match run(command) {

@@ -841,16 +841,6 @@ spec:
                           spreadDelayMs: 10000
                           startupGraceMs: 3000
                         properties:
-                          apartMs:
-                            maximum: 86400000.0
-                            minimum: 0.0
-                            nullable: true
-                            type: integer
-                          assembleMs:
-                            maximum: 3600000.0
-                            minimum: 0.0
-                            nullable: true
-                            type: integer
                           collectMs:
                             default: 1000
                             maximum: 600000.0
@@ -876,11 +866,6 @@ spec:
                             maximum: 600000.0
                             minimum: 100.0
                             type: integer
-                          openMs:
-                            maximum: 3600000.0
-                            minimum: 1000.0
-                            nullable: true
-                            type: integer
                           probeIntervalMs:
                             default: 250
                             maximum: 60000.0
@@ -889,11 +874,6 @@ spec:
                           promotionTimeoutMs:
                             maximum: 3600000.0
                             minimum: 1000.0
-                            nullable: true
-                            type: integer
-                          quietMs:
-                            maximum: 3600000.0
-                            minimum: 0.0
                             nullable: true
                             type: integer
                           replaceLostAfterMs:
@@ -918,8 +898,6 @@ spec:
                             type: integer
                         type: object
                         x-kubernetes-validations:
-                        - message: openMs must be at least collectMs + hangTimeoutMs
-                          rule: has(self.promotionTimeoutMs) || !has(self.openMs) || self.openMs >= self.collectMs + self.hangTimeoutMs
                         - message: hangTimeoutMs must be at least twice probeIntervalMs
                           rule: self.hangTimeoutMs >= 2 * self.probeIntervalMs
                         - message: promotionTimeoutMs must be at least collectMs + hangTimeoutMs
@@ -2914,16 +2892,6 @@ spec:
                           spreadDelayMs: 10000
                           startupGraceMs: 3000
                         properties:
-                          apartMs:
-                            maximum: 86400000.0
-                            minimum: 0.0
-                            nullable: true
-                            type: integer
-                          assembleMs:
-                            maximum: 3600000.0
-                            minimum: 0.0
-                            nullable: true
-                            type: integer
                           collectMs:
                             default: 1000
                             maximum: 600000.0
@@ -2949,11 +2917,6 @@ spec:
                             maximum: 600000.0
                             minimum: 100.0
                             type: integer
-                          openMs:
-                            maximum: 3600000.0
-                            minimum: 1000.0
-                            nullable: true
-                            type: integer
                           probeIntervalMs:
                             default: 250
                             maximum: 60000.0
@@ -2962,11 +2925,6 @@ spec:
                           promotionTimeoutMs:
                             maximum: 3600000.0
                             minimum: 1000.0
-                            nullable: true
-                            type: integer
-                          quietMs:
-                            maximum: 3600000.0
-                            minimum: 0.0
                             nullable: true
                             type: integer
                           replaceLostAfterMs:
@@ -2991,8 +2949,6 @@ spec:
                             type: integer
                         type: object
                         x-kubernetes-validations:
-                        - message: openMs must be at least collectMs + hangTimeoutMs
-                          rule: has(self.promotionTimeoutMs) || !has(self.openMs) || self.openMs >= self.collectMs + self.hangTimeoutMs
                         - message: hangTimeoutMs must be at least twice probeIntervalMs
                           rule: self.hangTimeoutMs >= 2 * self.probeIntervalMs
                         - message: promotionTimeoutMs must be at least collectMs + hangTimeoutMs

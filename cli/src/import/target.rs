@@ -1,4 +1,4 @@
-//! The server of an import: the connection options of all tools, and the older `--host` and `--port`.
+//! The server of an import: the connection options of all tools, or `--print`.
 //!
 //! The conflicts between options are checked here, because clap would count a variable as an option.
 
@@ -6,8 +6,6 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
 use tandem_operator_core::instance_client::Endpoint;
-
-use crate::earlier;
 
 /// The destination of the imported keys.
 #[derive(Debug)]
@@ -20,14 +18,8 @@ pub(super) enum Target {
 struct TargetOptions {
     #[command(flatten)]
     endpoint: Endpoint,
-    /// Deprecated form of --server HOST:6379
-    #[arg(long)]
-    host: Option<String>,
-    /// Deprecated form of --server 127.0.0.1:PORT
-    #[arg(long)]
-    port: Option<u16>,
     /// Print the commands for `redis-cli --pipe` instead of sending them. They replace existing keys
-    #[arg(long, conflicts_with_all = ["host", "port"])]
+    #[arg(long)]
     print: bool,
 }
 
@@ -35,22 +27,16 @@ impl FromArgMatches for Target {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
         let options = TargetOptions::from_arg_matches(matches)?;
         let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
-        let conflict = |text: &str| Error::raw(ErrorKind::ArgumentConflict, text);
         if options.print {
             let shared = Endpoint::augment_args(Command::new("shared"));
             let mut ids = shared.get_arguments().map(Arg::get_id);
             if ids.any(|id| is_given(id.as_str())) {
-                return Err(conflict("--print takes no options of a connection"));
+                let text = "--print takes no options of a connection";
+                return Err(Error::raw(ErrorKind::ArgumentConflict, text));
             }
             return Ok(Self::Output);
         }
         let mut endpoint = options.endpoint;
-        if options.host.is_some() || options.port.is_some() {
-            if is_given("server") {
-                return Err(conflict("--server cannot be used with --host or --port"));
-            }
-            endpoint.server = earlier::server_at(options.host.as_deref(), options.port)?;
-        }
         // With the name of the user, a server that needs no password accepts any.
         endpoint.user.get_or_insert_with(|| "default".to_owned());
         Ok(Self::Server(Box::new(endpoint)))

@@ -110,7 +110,6 @@ fn wrong() -> Vec<Value> {
         json!({"config": {"requirepass-file": "/x"}}),
         json!({"failover": {"probeIntervalMs": 400, "hangTimeoutMs": 700}}),
         json!({"failover": {"promotionTimeoutMs": 1000}}),
-        json!({"failover": {"openMs": 1000}}),
         json!({"replicasPerMaster": 0, "sync": {"mode": "Quorum"}}),
         json!({"replicasPerMaster": 1, "sync": {"durableAcks": 2}}),
         json!({"scheduling": {"podLabels": own}}),

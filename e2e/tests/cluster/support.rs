@@ -82,7 +82,7 @@ pub(crate) fn survive(
                     || (!peer_stays && lost == (&*peer.slot, &*peer.name)),
                 "the status reports another failover: {last:?}"
             );
-            if was_writer && peer_stays && last.rw_outage_ms.is_some() {
+            if was_writer && peer_stays && last.rw_switch_ms.is_some() {
                 let status = pair.status()?;
                 let behind = target(&status, "rw");
                 // `-rw` waits for the successor if the peer lacks writes.
@@ -96,7 +96,7 @@ pub(crate) fn survive(
                 last.from,
                 last.epoch,
                 last.cause,
-                shown(last.rw_outage_ms),
+                shown(last.rw_switch_ms),
                 shown(last.total_ms)
             )
         }

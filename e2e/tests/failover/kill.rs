@@ -43,7 +43,7 @@ fn survive(story: &Story, end: impl Fn(&Local, &Member)) {
     let last = report.last_failover_report.unwrap();
     story.says(format_args!(
         "-rw was back after {} ms, by the report",
-        last["rwOutageMs"]
+        last["rwSwitchMs"]
     ));
 }
 

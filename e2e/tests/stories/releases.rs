@@ -186,6 +186,13 @@ fn continue_in_old_directories(part: &str, services: &[&str]) -> Result<()> {
     for_each_release(part, |files| {
         let directory = files.join(part);
         let manifest = directory.with_extension("yaml");
+        // The user renames the removed fields. The stored state keeps them.
+        let renamed = fs::read_to_string(&manifest)?
+            .replace("apartMs", "spreadDelayMs")
+            .replace("assembleMs", "startupGraceMs")
+            .replace("openMs", "promotionTimeoutMs")
+            .replace("quietMs", "failoverCooldownMs");
+        fs::write(&manifest, renamed)?;
         let local = Local::start_on_directory(&manifest, &directory, TIMEOUT_FACTOR)?;
         local.wait_until_ready()?;
         let replies = recorded_replies(&directory.with_extension("json"))?;

@@ -7,7 +7,6 @@ pub mod condition;
 pub mod crds;
 pub mod double_master;
 pub mod duplication;
-mod earlier;
 pub mod hub_cluster;
 pub mod instances;
 pub mod labels;

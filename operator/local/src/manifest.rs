@@ -162,8 +162,25 @@ impl Manifest {
             return Ok(decoded);
         }
         let fields = unknown.join("`, `");
-        Err(self.invalid(format!("{}: unknown field `{fields}`", title(object))))
+        let remedies: String = unknown.iter().filter_map(|field| renaming(field)).collect();
+        Err(self.invalid(format!(
+            "{}: unknown field `{fields}`{remedies}",
+            title(object)
+        )))
     }
+}
+
+/// Returns the remedy for an unknown field that has a successor.
+fn renaming(path: &str) -> Option<String> {
+    let (_, name) = path.rsplit_once(".failover.")?;
+    let successor = match name {
+        "apartMs" => "spreadDelayMs",
+        "assembleMs" => "startupGraceMs",
+        "openMs" => "promotionTimeoutMs",
+        "quietMs" => "failoverCooldownMs",
+        _ => return None,
+    };
+    Some(format!("; rename `{name}` to `{successor}`"))
 }
 
 /// Returns the string at a JSON pointer, or an empty one.
@@ -298,6 +315,26 @@ mod tests {
         let error =
             tandem_operator_core::error::chain(&parse(Path::new("x.yaml"), text).unwrap_err());
         assert!(error.contains("unknown field `spec.replicas`"), "{error}");
+    }
+
+    #[test]
+    fn a_removed_field_is_refused_with_its_successor() {
+        let head = "apiVersion: tandem.dev/v1alpha1\nkind: DoubleMaster\nmetadata: {name: dm}\n";
+        for (removed, successor) in [
+            ("apartMs", "spreadDelayMs"),
+            ("assembleMs", "startupGraceMs"),
+            ("openMs", "promotionTimeoutMs"),
+            ("quietMs", "failoverCooldownMs"),
+        ] {
+            let with = |field: &str| {
+                let text = format!("{head}spec: {{failover: {{{field}: 7000}}}}\n");
+                parse(Path::new("x.yaml"), &text)
+            };
+            let error = with(removed).unwrap_err().to_string();
+            let remedy = format!("; rename `{removed}` to `{successor}`");
+            assert!(error.contains(&remedy), "{error}");
+            with(successor).unwrap();
+        }
     }
 
     #[test]

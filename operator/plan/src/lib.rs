@@ -16,6 +16,7 @@ pub mod detection;
 pub mod diagnosis;
 mod double_master;
 pub mod duplication;
+mod earlier;
 pub mod election;
 pub mod electorate;
 pub mod events;

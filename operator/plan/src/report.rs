@@ -83,10 +83,8 @@ pub struct FailoverReport {
     /// Whether `-rw` had pointed at the old primary.
     pub rw_affected: bool,
     /// Milliseconds until the operator had pointed `-rw` at another master. Clients wait longer.
-    #[serde(default)]
+    #[serde(flatten, with = "crate::earlier::rw_switch_ms")]
     pub rw_switch_ms: Option<u64>,
-    /// Former name of `rw_switch_ms`, and the only one in reports of older releases.
-    pub rw_outage_ms: Option<u64>,
     /// Number of records that the new primary collected from other instances.
     pub collected_records: Option<u64>,
     /// Whether the resource has only one group, so that there is no Service of a slot and no other master.
@@ -107,7 +105,6 @@ impl FailoverReport {
             phases: Vec::new(),
             rw_affected,
             rw_switch_ms: None,
-            rw_outage_ms: None,
             collected_records: None,
             is_single: false,
             closed: false,
@@ -128,7 +125,7 @@ impl FailoverReport {
         let ms = now_ms.saturating_sub(self.lost_at_ms);
         self.phases.push(PhaseTime { phase, ms });
         if phase == Phase::RwSwitched && self.rw_affected {
-            (self.rw_switch_ms, self.rw_outage_ms) = (Some(ms), Some(ms));
+            self.rw_switch_ms = Some(ms);
         }
         true
     }
@@ -160,10 +157,10 @@ impl FailoverReport {
 
     /// Reverts `RwSwitched` if `-rw` has moved to a master that failed at the same time, because clients still wait.
     fn revert_rw_switch(&mut self, holds: &[Phase]) -> bool {
-        let is_lost_again = self.rw_outage_ms.is_some() && !holds.contains(&Phase::RwSwitched);
+        let is_lost_again = self.rw_switch_ms.is_some() && !holds.contains(&Phase::RwSwitched);
         if is_lost_again {
             self.phases.retain(|time| time.phase != Phase::RwSwitched);
-            (self.rw_switch_ms, self.rw_outage_ms) = (None, None);
+            self.rw_switch_ms = None;
         }
         is_lost_again
     }
@@ -236,7 +233,7 @@ impl FailoverReport {
     /// Returns the last sentences of the headline, which change as the failover proceeds.
     pub fn outcome(&self) -> Vec<String> {
         let mut sentences = Vec::new();
-        if let Some(ms) = self.rw_outage_ms {
+        if let Some(ms) = self.rw_switch_ms {
             sentences.push(format!(
                 "The operator switched -rw after {ms} ms; clients need more time to reconnect."
             ));
@@ -295,8 +292,7 @@ impl FailoverReport {
             epoch: start.epoch.0,
             started_at: self.started_at.clone(),
             outage_ms: start.outage_ms,
-            rw_switch_ms: self.rw_outage_ms,
-            rw_outage_ms: self.rw_outage_ms,
+            rw_switch_ms: self.rw_switch_ms,
             total_ms: self.closed.then(|| {
                 self.phases
                     .iter()

@@ -55,7 +55,6 @@ const BACKOFF_DOUBLINGS_MAX: u32 = 6;
 
 impl From<&Failover> for Timing {
     fn from(spec: &Failover) -> Self {
-        let spec = &spec.without_deprecated_fields();
         Self {
             probe_interval_ms: spec.probe_interval_ms,
             hang_ms: spec.hang_timeout_ms,
@@ -119,28 +118,6 @@ pub fn backoff_ms(failures: u32) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn timing(failover: &str) -> Timing {
-        Timing::from(&serde_json::from_str::<Failover>(failover).unwrap())
-    }
-
-    #[test]
-    fn deprecated_fields_apply_while_their_successors_have_the_default() {
-        for (deprecated, successor) in [
-            ("apartMs", "spreadDelayMs"),
-            ("assembleMs", "startupGraceMs"),
-            ("openMs", "promotionTimeoutMs"),
-            ("quietMs", "failoverCooldownMs"),
-        ] {
-            let expected = timing(&format!(r#"{{"{successor}": 7000}}"#));
-            assert_ne!(expected, timing("{}"));
-            assert_eq!(timing(&format!(r#"{{"{deprecated}": 7000}}"#)), expected);
-            let both = format!(r#"{{"{deprecated}": 9000, "{successor}": 7000}}"#);
-            assert_eq!(timing(&both), expected);
-        }
-        let defaulted = timing(r#"{"apartMs": 0, "spreadDelayMs": 10000}"#);
-        assert_eq!(defaulted.spread_delay_ms, 0);
-    }
 
     #[test]
     fn the_backoff_doubles_up_to_a_limit() {

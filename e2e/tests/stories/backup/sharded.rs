@@ -357,7 +357,7 @@ fn tools_refuse_what_would_hide_keys() -> Result<()> {
         ),
         (
             shard,
-            format!("import {dump} --port {}", shard.port),
+            format!("import {dump} --server {}", shard.address()),
             "has keys in database 1",
         ),
         (shard, format!("compare {other}"), "the same database"),
@@ -510,7 +510,10 @@ fn an_exported_cluster_is_imported_into_other_shards() -> Result<()> {
     succeeds(extra.instance(), &format!("export {two}"))?;
     let text = succeeds(
         new.at(ShardId(0)),
-        &format!("import {one} {two} --port {}", new.at(ShardId(1)).port),
+        &format!(
+            "import {one} {two} --server {}",
+            new.at(ShardId(1)).address()
+        ),
     )?;
     ensure!(text.contains("imported 152 keys"), "{text}");
     let (_, text) = tool(

@@ -41,7 +41,7 @@ fn an_export_and_an_import_work_over_tls() -> Result<()> {
             "exported 1 keys\n".to_owned(),
         ),
         (
-            format!("import {path}/dump.rdb --port {port}"),
+            format!("import {path}/dump.rdb"),
             format!("imported 1 keys into 127.0.0.1:{port}\n"),
         ),
     ] {
@@ -133,8 +133,6 @@ fn an_import_takes_its_server_from_the_variable_unless_an_option_names_one() -> 
     for (options, target) in [
         (String::new(), usual),
         (format!(" --server {}", other.address()), other),
-        (format!(" --port {}", other.port), other),
-        (format!(" --host 127.0.0.1 --port {}", other.port), other),
     ] {
         let result = format!("imported 1 keys into {}\n", target.address());
         assert_eq!(import(&options)?, (0, result));
@@ -144,12 +142,18 @@ fn an_import_takes_its_server_from_the_variable_unless_an_option_names_one() -> 
         (" --print".to_owned(), 0),
         (format!(" --print --server {}", other.address()), 2),
         (" --print --user u".to_owned(), 2),
-        (
-            format!(" --port {} --server {}", other.port, other.address()),
-            2,
-        ),
     ] {
         assert_eq!(import(&options)?.0, code, "{options}");
+    }
+    for removed in [
+        " --host 127.0.0.1".to_owned(),
+        format!(" --port {}", other.port),
+    ] {
+        let (code, text) = import(&removed)?;
+        ensure!(
+            code == 2 && text.contains("use '--server HOST:PORT' instead"),
+            "{text}"
+        );
     }
     assert_eq!([usual.keys()?, other.keys()?], [0, 0]);
     Ok(())

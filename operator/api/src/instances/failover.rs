@@ -32,10 +32,6 @@ pub enum SyncMode {
 /// Failure detection and failover timing. All values are in milliseconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
-#[schemars(extend("x-kubernetes-validations" = [{
-    "rule": "has(self.promotionTimeoutMs) || !has(self.openMs) || self.openMs >= self.collectMs + self.hangTimeoutMs",
-    "message": "openMs must be at least collectMs + hangTimeoutMs",
-}]))]
 pub struct Failover {
     /// Interval between two probes of an instance.
     #[schemars(range(min = 20, max = 60_000))]
@@ -76,22 +72,6 @@ pub struct Failover {
     /// once. 0 disables all of these.
     #[schemars(range(min = 0, max = 604_800_000))]
     pub replace_lost_after_ms: u64,
-    /// Deprecated name of `failoverCooldownMs`.
-    #[schemars(range(min = 0, max = 3_600_000))]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub quiet_ms: Option<u64>,
-    /// Deprecated name of `startupGraceMs`.
-    #[schemars(range(min = 0, max = 3_600_000))]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub assemble_ms: Option<u64>,
-    /// Deprecated name of `promotionTimeoutMs`.
-    #[schemars(range(min = 1000, max = 3_600_000))]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub open_ms: Option<u64>,
-    /// Deprecated name of `spreadDelayMs`.
-    #[schemars(range(min = 0, max = 86_400_000))]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub apart_ms: Option<u64>,
 }
 
 impl Default for Failover {
@@ -108,10 +88,6 @@ impl Default for Failover {
             promotion_timeout_ms: None,
             spread_delay_ms: 10_000,
             replace_lost_after_ms: 600_000,
-            quiet_ms: None,
-            assemble_ms: None,
-            open_ms: None,
-            apart_ms: None,
         }
     }
 }

@@ -309,9 +309,6 @@ pub struct FailoverSummary {
     /// primary. Clients wait longer: until their node applies the change, and until they reconnect.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rw_switch_ms: Option<u64>,
-    /// Former name of `rwSwitchMs`. It is not the outage that clients see.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub rw_outage_ms: Option<u64>,
     /// Milliseconds until all instances were replicating again.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub total_ms: Option<u64>,

@@ -94,7 +94,7 @@ pub fn render(status: &FleetStatus) -> String {
         if let Some(ms) = last.outage_ms {
             let _ = write!(text, ", elected after {ms} ms");
         }
-        if let Some(ms) = last.rw_outage_ms {
+        if let Some(ms) = last.rw_switch_ms {
             let _ = write!(text, ", -rw switched after {ms} ms");
         }
         let _ = writeln!(text, "\n  {}", last.report);

@@ -71,11 +71,6 @@ fn each_rule_rejects_a_bad_object_and_accepts_a_similar_one() {
             "at least collectMs + hangTimeoutMs",
         ),
         (
-            json!({"failover": {"openMs": 1599}}),
-            json!({"failover": {"openMs": 1600}}),
-            "openMs must be at least",
-        ),
-        (
             json!({"replicasPerMaster": 1, "sync": {"durableAcks": 2}}),
             json!({"replicasPerMaster": 2, "sync": {"durableAcks": 2}}),
             "every write would be refused",

@@ -184,7 +184,7 @@ fn migrate_and_return(program: fn(&[&str]) -> Redis) -> Result<()> {
     }
     succeeds(
         shard,
-        &format!("{command} --port {}", last.at(ShardId(0)).port),
+        &format!("{command} --server {}", last.at(ShardId(0)).address()),
     )?;
     numbers.check(last.at(ShardId(0)))
 }

@@ -234,3 +234,27 @@ fn the_events_of_a_failover_do_not_repeat_its_headline() {
     assert_eq!(text.matches(&headline).count(), 1, "{text}");
     assert!(text.contains("FailoverRestored"), "{text}");
 }
+
+#[test]
+fn a_stored_report_gives_the_switch_of_rw_under_either_name() {
+    let mut stored = serde_json::json!(report());
+    assert_eq!(stored.get("rwOutageMs"), None);
+    let fields = stored.as_object_mut().unwrap();
+    fields.remove("rwSwitchMs").unwrap();
+    for names in [
+        &["rwOutageMs"][..],
+        &["rwOutageMs", "rwSwitchMs"],
+        &["rwSwitchMs"],
+    ] {
+        let mut stored = stored.clone();
+        for name in names {
+            stored[name] = 70.into();
+        }
+        let read: FailoverReport = serde_json::from_value(stored).unwrap();
+        let expected = FailoverReport {
+            rw_switch_ms: Some(70),
+            ..report()
+        };
+        assert_eq!(read, expected, "{names:?}");
+    }
+}
