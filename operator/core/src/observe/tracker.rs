@@ -456,6 +456,7 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     status.clients_gone_ms = status.clients_gone_ms.min(1);
     status.drained_ms = status.drained_ms.min(1);
     status.databases.clear();
+    status.level = None;
     status.conflicts = ConflictsStatus::default();
     (status.sites.groups, status.sites.held_writes) = Default::default();
     if let Some(quorum) = &mut status.quorum {
@@ -529,6 +530,7 @@ mod tests {
             "clients_gone_ms": offset,
             "drained_ms": offset,
             "sites": {},
+            "level": {"level": 3, "awaited": "shard 1", "remaining_ms": offset},
         });
         serde_json::from_value(value).unwrap()
     }

@@ -115,7 +115,7 @@ pub(super) fn conditions(all: &[Condition]) -> String {
     text
 }
 
-/// Returns the distinct messages of abnormal conditions.
+/// Returns the distinct messages of abnormal conditions, and of an update that is over but still has something to say.
 fn notable(conditions: &[Condition]) -> Vec<&str> {
     let mut messages: Vec<&str> = Vec::new();
     for condition in conditions {
@@ -124,7 +124,8 @@ fn notable(conditions: &[Condition]) -> Vec<&str> {
             _ => ConditionStatus::True,
         };
         let message = condition.message.as_str();
-        if condition.status != is_good && !message.is_empty() && !messages.contains(&message) {
+        let is_notable = condition.status != is_good || condition.kind == "Progressing";
+        if is_notable && !message.is_empty() && !messages.contains(&message) {
             messages.push(message);
         }
     }

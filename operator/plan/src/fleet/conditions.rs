@@ -8,6 +8,7 @@ use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 use tandem_proto::status::InstanceStatus;
 
 use super::archive::is_restoring;
+use super::level::{self, WAITING_FOR_LEVEL};
 use super::moves;
 use super::phrases::{other, pair_or_more};
 use super::redundancy;
@@ -503,6 +504,14 @@ fn progressing(input: &StatusInput<'_>) -> Condition {
         let replica = &successor.predecessor;
         let message = format!("{replica} is moving: {}", successor.progress());
         condition(input, "Progressing", yes, "Moving", message)
+    } else if let Some(message) = level::wait(input) {
+        condition(
+            input,
+            "Progressing",
+            ConditionStatus::False,
+            WAITING_FOR_LEVEL,
+            message,
+        )
     } else {
         condition(input, "Progressing", ConditionStatus::False, "UpToDate", "")
     }

@@ -15,6 +15,7 @@ use super::map::{MapPlan, is_used};
 use super::{SeenShards, Sharding};
 use crate::duplication::{WRITER_ELSEWHERE, WRITER_UNREACHABLE};
 use crate::events::{Event, Reason};
+use crate::fleet::WAITING_FOR_LEVEL;
 use crate::reach::UNREACHABLE;
 
 /// Whether a condition holds, its reason and its message.
@@ -364,10 +365,14 @@ fn ready<'a>(
     if plan.map.is_none() {
         return (false, "ShardNotReady", "the map is not stored yet".into());
     }
-    let message = match moves_left {
+    let mut message = match moves_left {
         0 => "all partitions are served".into(),
         left => format!("all partitions are served; {left} have to move"),
     };
+    let mut updates = seen.values().filter_map(|it| it.condition("Progressing"));
+    if let Some(update) = updates.find(|it| it.reason == WAITING_FOR_LEVEL) {
+        message = format!("{message}. {}", update.message);
+    }
     writer_elsewhere(seen).unwrap_or((true, "Serving", message))
 }
 

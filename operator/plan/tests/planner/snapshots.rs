@@ -20,6 +20,7 @@ mod healing;
 mod hub;
 mod hub_voters;
 mod inspect;
+mod level;
 mod maintenance;
 mod messages;
 mod obstacles;

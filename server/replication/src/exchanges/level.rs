@@ -76,7 +76,10 @@ fn review(shared: &Shared) {
             // A master returns with its own writes however late it is. A replica may be gone for good.
             let is_master = reservation.owner.starts_with("member:");
             if reservation.away_ms.is_some() && (is_master || !reservation.needs_full_resync) {
-                level.note_absence(&reservation.owner.replace(':', " "), uptime_ms());
+                let name = reservation
+                    .owner
+                    .replace("member:", "the group with server id ");
+                level.note_absence(&name.replace(':', " "), uptime_ms());
             }
         }
     }

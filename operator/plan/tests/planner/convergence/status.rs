@@ -2,7 +2,9 @@
 
 use tandem_api::InstanceName;
 use tandem_proto::previous::True;
-use tandem_proto::status::{ConflictsStatus, DatabaseStatus, InstanceStatus, LinkStatus, VvRow};
+use tandem_proto::status::{
+    ConflictsStatus, DatabaseStatus, InstanceStatus, LevelStatus, LinkStatus, VvRow,
+};
 use tandem_proto::{ServerId, StoredDatabase};
 
 use super::world::{Instance, World, address};
@@ -82,7 +84,10 @@ impl World {
             can_vote: True,
             neighbours: others.map(|it| (it.as_str().into(), address(it))).collect(),
             can_elect: True,
-            level: None,
+            level: Some(Box::new(LevelStatus {
+                level: 4,
+                ..LevelStatus::default()
+            })),
             quorum: instance.quorum.clone(),
             archive: None,
         }
