@@ -8,7 +8,7 @@ pub const VERSION: &str = "v1alpha1";
 pub const RESOURCE: &str = "tandem.dev/resource";
 /// Annotation of a volume: kind of that resource.
 pub const KIND: &str = "tandem.dev/kind";
-/// Slot (group) of an instance: `a` or `b`.
+/// Name of an instance's group.
 pub const SLOT: &str = "tandem.dev/slot";
 /// Role that the operator assigned to an instance. Removed from a failed instance.
 pub const ROLE: &str = "tandem.dev/role";

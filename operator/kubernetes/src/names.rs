@@ -39,7 +39,7 @@ pub const PORT_METRICS: u16 = 9121;
 /// The container of the server.
 pub const CONTAINER: &str = "tandem";
 
-/// Label value of the instance that its group's slot service points at.
+/// Label value of the instance that its group's Service points at.
 pub const ROLE_PRIMARY: &str = "primary";
 /// Label value of every other instance.
 pub const ROLE_REPLICA: &str = "replica";
@@ -195,7 +195,7 @@ pub fn pod_selector(
     labels
 }
 
-/// Returns the labels of the objects of one slot.
+/// Returns the labels of the objects of one group.
 pub fn slot_labels(resource: &ResourceName, slot: &GroupName) -> BTreeMap<String, String> {
     let mut all = resource_labels(resource);
     all.insert(labels::SLOT.into(), slot.to_string());

@@ -30,9 +30,9 @@ pub enum Reason {
     WriterSwitched,
     /// `-rw` has no target.
     WriterLost,
-    /// The Service of a slot routes to another instance.
+    /// The Service of a group routes to another instance.
     SlotSwitched,
-    /// The Service of a slot has no target.
+    /// The Service of a group has no target.
     SlotLost,
     /// A former primary is demoted to a replica.
     OldWriterFenced,

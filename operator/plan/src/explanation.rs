@@ -1,4 +1,4 @@
-//! The evidence behind the decision about a slot: why it has its primary, and whether it could fail over.
+//! The evidence behind the decision about a group: why it has its primary, and whether it could fail over.
 
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName};
@@ -7,11 +7,11 @@ use tandem_proto::Epoch;
 use crate::detection::Witness;
 use crate::election::Candidate;
 
-/// Explanation of the decision about one slot.
+/// Explanation of the decision about one group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Explanation {
-    /// The slot.
+    /// The group.
     pub group: GroupName,
     /// Human-readable state.
     pub state: String,

@@ -28,7 +28,7 @@ pub enum Phase {
     Claimed,
     /// The new primary accepts writes.
     Promoted,
-    /// The Service of the slot routes to the new primary.
+    /// The Service of the group routes to the new primary.
     SlotSwitched,
     /// Every reachable instance of the group replicates from the new primary.
     Repointed,
@@ -87,7 +87,7 @@ pub struct FailoverReport {
     pub rw_switch_ms: Option<u64>,
     /// Number of records that the new primary collected from other instances.
     pub collected_records: Option<u64>,
-    /// Whether the resource has only one group, so that there is no Service of a slot and no other master.
+    /// Whether the resource has only one group, so that there is no Service of a group and no other master.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_single: bool,
     /// Whether all phases are complete.
@@ -170,7 +170,7 @@ impl FailoverReport {
         self.start.kind == FailoverKind::Failover
     }
 
-    /// Whether clients are served again: the slot has a primary, and `-rw` a target.
+    /// Whether clients are served again: the group has a primary, and `-rw` a target.
     pub fn is_served(&self) -> bool {
         [Phase::Promoted, Phase::SlotSwitched, Phase::RwSwitched]
             .iter()

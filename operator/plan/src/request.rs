@@ -4,7 +4,7 @@
 //! runtime removes answered requests.
 //!
 //! ```text
-//! switchover  a            moves the primary role of slot a without losing a write
+//! switchover  a            moves the primary role of group a without losing a write
 //! switchover  a=dm-a-1     the same, to this instance
 //! failover    a[=dm-a-1]   the same, without waiting for the old primary
 //! resync      dm-a-1       copies all data from the source of this instance
@@ -56,7 +56,7 @@ impl RequestKind {
 pub struct Request {
     /// The requested operation.
     pub kind: RequestKind,
-    /// `<slot>`, `<slot>=<instance>`, `<instance>` or `<cluster>`.
+    /// `<group>`, `<group>=<instance>`, `<instance>` or `<cluster>`.
     pub text: String,
 }
 
@@ -69,9 +69,9 @@ impl fmt::Display for Request {
 /// The target of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
-    /// A slot and an optional target instance.
+    /// A group and an optional target instance.
     Slot {
-        /// The slot.
+        /// The group.
         group: GroupName,
         /// The requested primary. Without one, the best candidate is elected.
         to: Option<InstanceName>,

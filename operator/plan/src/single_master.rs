@@ -1,6 +1,6 @@
 //! A `SingleMaster`: one group, without links to others.
 //!
-//! The group is called `a`, so that a `DoubleMaster` of the same name can take its instances over as its first slot.
+//! The group is called `a`, so that a `DoubleMaster` of the same name can take its instances over as its first group.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

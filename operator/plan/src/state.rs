@@ -71,7 +71,7 @@ impl State {
         }
     }
 
-    /// Describes the state for a message about the slot. The text has no durations, so that it stays stable.
+    /// Describes the state for a message about the group. The text has no durations, so that it stays stable.
     pub fn sentence(&self) -> String {
         match self {
             Self::Assembling { waiting_for } => {

@@ -10,7 +10,7 @@ use super::mode::describe_mode;
 const GROUP_HEAD: [&str; 5] = ["GROUP", "STATE", "PRIMARY", "LAG", "REASON"];
 const REMOTE_HEAD: [&str; 5] = ["REMOTE", "STATE", "WRITER", "LAG", "REASON"];
 const HEAD: [&str; 10] = [
-    "MEMBER", "GROUP", "ROLE", "ID", "EPOCH", "ADDRESS", "PID", "LAG", "LINKS", "REASON",
+    "INSTANCE", "GROUP", "ROLE", "ID", "EPOCH", "ADDRESS", "PID", "LAG", "LINKS", "REASON",
 ];
 /// Index of the column that only the local runtime fills.
 const PID: usize = 6;
@@ -256,9 +256,9 @@ mod tests {
             ..FleetStatus::default()
         };
         let expected = "\
-MEMBER   GROUP  ROLE     ID  EPOCH  ADDRESS         LAG  LINKS  REASON
-dm-a-0*  a      primary  1   2      127.0.0.1:7011  0
-dm-a-1   a      replica  1   2      127.0.0.1:7011  0
+INSTANCE  GROUP  ROLE     ID  EPOCH  ADDRESS         LAG  LINKS  REASON
+dm-a-0*   a      primary  1   2      127.0.0.1:7011  0
+dm-a-1    a      replica  1   2      127.0.0.1:7011  0
 
 dm-rw        127.0.0.1:7000   -> dm-a-0
 dm-b                          -> none
@@ -267,7 +267,7 @@ waits for dm-b-0 (just started)
 ";
         assert_eq!(render(&status), expected);
         status.members[0].pid = Some(4711);
-        let local = "dm-a-0*  a      primary  1   2      127.0.0.1:7011  4711  0";
+        let local = "dm-a-0*   a      primary  1   2      127.0.0.1:7011  4711  0";
         assert!(render(&status).contains(local), "{}", render(&status));
     }
 

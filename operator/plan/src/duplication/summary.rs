@@ -130,7 +130,7 @@ fn add_member(status: &mut FleetStatus, remote: &RemoteSummary, previous: &[Cond
     let [active, all] = [active, all].map(|count| count.parse().unwrap_or(0_u32));
     status.active_members = format!("{}/{}", active + u32::from(is_active), all + 1);
     if !is_active {
-        let message = format!("Member {}: {}.", remote.name, remote.reason);
+        let message = format!("Cluster {}: {}.", remote.name, remote.reason);
         overrule(
             status,
             "Connected",

@@ -160,8 +160,8 @@ fn writable(input: &StatusInput<'_>) -> Condition {
             let reason = pair_or_more(input.fleet, "OneMasterWrites", "SomeMastersWrite");
             let others = pair_or_more(input.fleet, "the other group does", "others do");
             let each = some.iter().map(|(state, why)| {
-                let slot = &state.spec.name;
-                format!("Group {slot} does not accept writes; {others}. {why}")
+                let group = &state.spec.name;
+                format!("Group {group} does not accept writes; {others}. {why}")
             });
             let message = each.collect::<Vec<_>>().join(" ");
             condition(input, "Writable", yes, reason, message)
@@ -205,7 +205,7 @@ fn why_not_writable(input: &StatusInput<'_>, state: &GroupState<'_>) -> Option<S
     };
     if !state.takes_clients {
         return Some(format!(
-            "{primary} still receives the data of the other members."
+            "{primary} still receives the data of the other groups."
         ));
     }
     let status = input.observed.fresh_status(primary, &input.fleet.timing)?;
@@ -254,7 +254,7 @@ fn joining(input: &StatusInput<'_>) -> Option<Condition> {
     let joins = members.filter(|state| state.spec.takes_clients() && !state.takes_clients);
     let names: Vec<&str> = joins.map(|state| state.spec.name.as_str()).collect();
     let message = format!(
-        "Clients do not reach {} yet: it still receives the data of the other members.",
+        "Clients do not reach {} yet: it still receives the data of the other groups.",
         names.join(", ")
     );
     (!names.is_empty()).then(|| {

@@ -357,10 +357,10 @@ fn failover_event(
         .any(|targets| !targets.is_empty());
     let in_pika_hub = match start.kind {
         FailoverKind::First if is_member && has_clients => {
-            " The member joins with the data of the hub (`copy` in pika_hub)."
+            " The group joins with the data of the hub (`copy` in pika_hub)."
         }
         FailoverKind::Failover | FailoverKind::Switchover if is_member => {
-            " It takes over the member's server id at the hub (`transfer` in pika_hub)."
+            " It takes over the group's server id at the hub (`transfer` in pika_hub)."
         }
         _ => "",
     };

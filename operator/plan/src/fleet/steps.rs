@@ -254,7 +254,7 @@ fn plan_removals(
                 continue;
             }
         };
-        let what = format!("the removal of member {}", group.spec.name);
+        let what = format!("the removal of group {}", group.spec.name);
         waits_for.push(Waiting::new(what, why));
     }
     steps
@@ -401,7 +401,7 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
             // Other instances only drop the member from their lists.
             (status.hub && status.role.is_primary()).then(|| {
                 let message = format!(
-                    "{instance} takes over the writes of server id {server_id}, whose member was removed"
+                    "{instance} takes over the writes of server id {server_id}, whose group was removed"
                 );
                 Event::new(Reason::MemberRemoved, message)
             })

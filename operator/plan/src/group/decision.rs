@@ -15,7 +15,7 @@ use crate::timing::Timing;
 /// The description of a group that a decision needs.
 #[derive(Debug, Clone, Copy)]
 pub struct Group<'a> {
-    /// Name of the slot.
+    /// Name of the group.
     pub name: &'a GroupName,
     /// Server id of all its instances.
     pub server_id: ServerId,

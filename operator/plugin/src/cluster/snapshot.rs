@@ -29,7 +29,7 @@ pub(crate) fn not_managed(observed_at: &str) -> String {
     )
 }
 
-/// The claim of a slot.
+/// The claim of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ClaimSnapshot {
@@ -84,7 +84,7 @@ pub(crate) struct Snapshot {
     pub(crate) no_operator_since: Option<String>,
     /// Whether the status is older than [`STALE`].
     pub(crate) is_stale: bool,
-    /// The claim of each slot.
+    /// The claim of each group.
     pub(crate) claims: Vec<ClaimSnapshot>,
     /// The whole report of the latest failover.
     #[serde(skip_serializing_if = "Option::is_none")]

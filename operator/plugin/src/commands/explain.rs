@@ -133,7 +133,7 @@ fn waiting(text: &mut String, snapshot: &Snapshot) {
     }
 }
 
-/// Describes the primary of a slot and its possible successors.
+/// Describes the primary of a group and its possible successors.
 fn outlook(text: &mut String, snapshot: &Snapshot, slot: &str) {
     let members: Vec<&MemberStatus> = snapshot
         .status
@@ -210,7 +210,7 @@ fn outlook(text: &mut String, snapshot: &Snapshot, slot: &str) {
     }
 }
 
-/// Names the command of Pika or `pika_hub` whose work the operator is doing for a slot, or did last.
+/// Names the command of Pika or `pika_hub` whose work the operator is doing for a group, or did last.
 fn in_terms_of_pika(snapshot: &Snapshot, slot: &str) -> Option<&'static str> {
     let groups = &snapshot.status.groups;
     let group = groups.iter().find(|group| group.name == slot)?;

@@ -70,7 +70,7 @@ pub(crate) async fn run(cluster: &Cluster, target: &OfInstance, force: bool) -> 
     Ok(())
 }
 
-/// Whether an instance has the data of its sources. The only instance of a slot is its master even while it is empty.
+/// Whether an instance has the data of its sources. The only instance of a group is its master even while it is empty.
 fn has_caught_up(status: &FleetStatus, member: &MemberStatus) -> bool {
     let has_link = |state: &str| member.links.iter().any(|link| link.state == state);
     is_in_service(status, &member.name)

@@ -1,7 +1,7 @@
 //! Submits a request as an annotation and follows its progress.
 //!
 //! ```text
-//! asked ─▶ taken (annotation removed) ─▶ served (the slot has a new primary) ─▶ restored
+//! asked ─▶ taken (annotation removed) ─▶ served (the group has a new primary) ─▶ restored
 //!    └───▶ refused (an event says why)
 //! ```
 
@@ -36,7 +36,7 @@ const TOO_SOON: &str =
 /// A user request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Action {
-    /// Moves the primary role of a slot without losing a write.
+    /// Moves the primary role of a group without losing a write.
     Switchover(GroupName, Option<String>),
     /// Promotes a replica without waiting for the old primary.
     Failover(GroupName, Option<String>),
@@ -70,7 +70,7 @@ enum Stage {
     Asked,
     /// The operator has accepted or refused the request.
     Taken,
-    /// The new primary serves the clients of the slot.
+    /// The new primary serves the clients of the group.
     Served,
     /// All instances replicate again.
     Restored,
@@ -87,7 +87,7 @@ impl Stage {
     }
 }
 
-/// State of the slot or instance before the request.
+/// State of the group or instance before the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Before {
     epoch: Epoch,
@@ -107,7 +107,7 @@ pub(crate) async fn change_role(
     run(cluster, &asked.name, &action(slot, asked.to), asked.timeout).await
 }
 
-/// Returns the slot of a resource that has only one.
+/// Returns the group of a resource that has only one.
 fn only_slot(object: &Resource) -> Result<GroupName, Error> {
     let slots = status_of(object)?.group_names();
     let only = slots.first().filter(|_| slots.len() == 1);

@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn the_output_has_the_members_and_the_claims() {
         let text = render(&snapshot());
-        let head = "demo in namespace prod, as of 2026-11-21T11:43:59.123Z\nMEMBER";
+        let head = "demo in namespace prod, as of 2026-11-21T11:43:59.123Z\nINSTANCE";
         assert!(text.starts_with(head), "{text}");
         assert!(text.contains("demo-a-0"), "{text}");
         assert!(

@@ -45,7 +45,7 @@ fn group(primary: &str, released: &[&str]) -> GroupPlan {
     }
 }
 
-/// Builds the two pods of slot `a`, with the second one as the primary.
+/// Builds the two pods of group `a`, with the second one as the primary.
 fn made(desired: &Desired) -> BTreeMap<InstanceName, Arc<Pod>> {
     let pod = |instance: &str| {
         let instance = desired.instance(&name(instance)).unwrap();

@@ -161,7 +161,7 @@ fn the_hub_takes_over_the_writes_of_a_removed_member_before_it_stops() {
         service shop-b -> shop-b-0
         service shop-ro -> shop-a-0 shop-b-0
         service shop-rw -> shop-a-0
-        event Normal MemberRemoved: shop-hub-0 takes over the writes of server id 4, whose member was removed
+        event Normal MemberRemoved: shop-hub-0 takes over the writes of server id 4, whose group was removed
         requeue after 1000 ms
     "#]].assert_eq(&cluster(AB, &leaving));
     // The hub has demoted the member's primary.
