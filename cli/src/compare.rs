@@ -7,7 +7,9 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure};
-use tandem_operator_core::tools::compare::{Comparison, KEYS_MAX, ROUND_PAUSE, SHOWN_MAX, Side};
+use tandem_operator_core::tools::compare::{
+    Comparison, KEYS_MAX, ROUND_PAUSE, SHOWN_MAX, Side, Verdict,
+};
 use tandem_operator_core::view;
 use tandem_proto::Code;
 use tandem_proto::admin::AdminCommand;
@@ -111,7 +113,7 @@ async fn compare_database(own: &Place, others: &[Place], timeout: Duration) -> R
                 timeout,
             };
             if comparison.is_of_related().await? {
-                return comparison.run().await;
+                return Ok(comparison.run().await? == Verdict::Equal);
             }
         }
     }

@@ -1,9 +1,11 @@
-//! `kubectl tandem` and a stand-in for the API server: proxies, kubeconfigs, exit codes and conflicts.
+//! `kubectl tandem` and a stand-in for the API server: proxies, kubeconfigs, exit codes, conflicts and digests.
 
 use std::fs::File;
-use std::net::SocketAddr;
+use std::io::{self, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
 use std::sync::mpsc::channel;
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -132,14 +134,17 @@ fn pair_with_conflicts() -> Result<[Server; 2]> {
     Ok(pair)
 }
 
-/// Serves a resource whose pods `a` and `b` are these servers.
-fn api_server_of(pair: &[Server; 2]) -> Result<SocketAddr> {
+fn addresses(pair: &[Server; 2]) -> [SocketAddr; 2] {
+    pair.each_ref().map(|server| server.instance().address())
+}
+
+/// Serves a resource whose pods `a` and `b` are the servers at these addresses.
+fn api_server_of(addresses: [SocketAddr; 2]) -> Result<SocketAddr> {
     let members = ["a", "b"].map(|name| MemberStatus {
         name: name.into(),
         ..MemberStatus::default()
     });
     let resource = json!({"metadata": {"name": "dm"}, "spec": {}, "status": {"members": members}});
-    let addresses = pair.each_ref().map(|server| server.instance().address());
     http::serve(move |request| {
         let is_asked =
             |pod: &MemberStatus| request.target.contains(&format!("/pods/{}/", pod.name));
@@ -155,7 +160,7 @@ fn the_conflicts_of_a_real_pair_are_listed_once_and_as_text() -> Result<()> {
     let _story = Story::begin();
     let directory = ScratchDirectory::new(None)?;
     let mut pair = pair_with_conflicts()?;
-    let cluster = json!({"server": format!("http://{}", api_server_of(&pair)?)});
+    let cluster = json!({"server": format!("http://{}", api_server_of(addresses(&pair))?)});
     let list = |words: &str, code: i32| -> Result<String> {
         let mut command = plugin(&directory, &cluster, "conflicts")?;
         let output = command.args(words.split(' ')).output()?;
@@ -195,5 +200,62 @@ fn the_conflicts_of_a_real_pair_are_listed_once_and_as_text() -> Result<()> {
     let partial = list("dm", 1)?;
     let beginning = format!("{table}b did not answer: ");
     ensure!(partial.starts_with(&beginning), "{partial}");
+    Ok(())
+}
+
+/// Runs `kubectl tandem digest` on two instances. Returns its exit code and output.
+fn digest(addresses: [SocketAddr; 2], timeout: &str) -> Result<(Option<i32>, String)> {
+    let directory = ScratchDirectory::new(None)?;
+    let cluster = json!({"server": format!("http://{}", api_server_of(addresses)?)});
+    let mut command = plugin(&directory, &cluster, "digest")?;
+    let output = command.args(["dm", "--timeout", timeout]).output()?;
+    let text = String::from_utf8([output.stdout, output.stderr].concat())?;
+    Ok((output.status.code(), text))
+}
+
+/// Forwards one connection to a server that seems to have lost its keys: it gives the digests of an empty database.
+fn without_keys(server: SocketAddr) -> Result<SocketAddr> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let address = listener.local_addr()?;
+    thread::spawn(move || -> io::Result<()> {
+        let ((mut client, _), mut server) = (listener.accept()?, TcpStream::connect(server)?);
+        let (mut replies, mut back) = (server.try_clone()?, client.try_clone()?);
+        back.set_nodelay(true)?;
+        thread::spawn(move || io::copy(&mut replies, &mut back));
+        let mut buffer = [0; 4096];
+        while let length @ 1.. = client.read(&mut buffer)? {
+            let request = String::from_utf8_lossy(&buffer[..length]);
+            let request = request.replace("DIGESTS\r\n$1\r\n0", "DIGESTS\r\n$1\r\n1");
+            server.write_all(request.as_bytes())?;
+        }
+        Ok(())
+    });
+    Ok(address)
+}
+
+#[test]
+fn a_digest_ends_under_writes_and_tells_lost_keys_from_late_ones() -> Result<()> {
+    let _story = Story::begin();
+    let ports = [ports::free()?, ports::free()?];
+    let pair = Server::pair(ports, ports, &[])?;
+    let ([a, b], at) = (addresses(&pair), pair[0].instance());
+    at.ask::<()>(&["SET", "k", "v"])?;
+    at.ask::<()>(&["ACL", "SETUSER", "u"])?;
+    let (code, text) = thread::scope(|scope| {
+        let comparing = scope.spawn(|| digest([a, b], "30s"));
+        while !comparing.is_finished() {
+            at.ask::<()>(&["INCR", "n"])?;
+        }
+        comparing.join().expect("it does not panic")
+    })?;
+    ensure!(code == Some(0) && text.ends_with("equal\n"), "{text}");
+    ensure!(text.contains("database 256: 0 keys differ"), "{text}");
+
+    let (code, text) = digest([a, without_keys(b)?], "30s")?;
+    ensure!(code == Some(3) && text.contains("only here: k\n"), "{text}");
+
+    let behind = Server::start(&[])?;
+    let (code, text) = digest([a, behind.instance().address()], "1s")?;
+    ensure!(code == Some(4), "{text}");
     Ok(())
 }

@@ -111,7 +111,7 @@ pub enum Verb {
     Digest {
         /// Name of the resource
         name: String,
-        /// Time to wait until all instances have received the same writes
+        /// Time to wait for an instance that is behind
         #[arg(long, default_value = "15s", value_parser = seconds)]
         timeout: Duration,
     },

@@ -92,7 +92,7 @@ pub(crate) enum Error {
     JobFailed(String),
     #[error("job/{0} has not finished yet, and continues")]
     JobRuns(String),
-    /// The digests of the instances differ.
+    /// These pairs of instances have the same writes, but different data.
     #[error("the instances hold different data: {0}")]
     Different(String),
     #[error("failed to encode the answer")]

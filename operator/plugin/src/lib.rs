@@ -25,6 +25,7 @@ mod args;
 mod cluster;
 mod commands;
 mod error;
+mod previous;
 
 use std::ffi::OsStr;
 use std::path::Path;

@@ -45,6 +45,17 @@ pub struct Comparison<'c> {
     pub timeout: Duration,
 }
 
+/// The result of a comparison, from best to worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verdict {
+    /// No key differs.
+    Equal,
+    /// Keys differ, but a server has not received the writes of the other in time.
+    Behind,
+    /// Keys differ although each server has the writes of the other.
+    Different,
+}
+
 /// A document or filter as clients read it.
 #[derive(PartialEq)]
 struct Content {
@@ -71,8 +82,8 @@ impl Comparison<'_> {
         Ok(ours.iter().any(is_shared))
     }
 
-    /// Prints the keys that differ. Returns whether there are none.
-    pub async fn run(mut self) -> Result<bool> {
+    /// Prints the keys that differ.
+    pub async fn run(mut self) -> Result<Verdict> {
         let (here, there) = tokio::try_join!(full_status(self.here.0), full_status(self.there.0))?;
         ensure!(
             (&here.instance_id, self.here.1) != (&there.instance_id, self.there.1),
@@ -134,7 +145,12 @@ impl Comparison<'_> {
         for key in changing.iter().take(SHOWN_MAX) {
             view::put(&format!("not compared: {}\n", key.escape_ascii()));
         }
-        Ok(keys.is_empty() && (is_connected || changing.is_empty()))
+        Ok(match (is_connected, keys.is_empty()) {
+            (true, true) => Verdict::Equal,
+            (true, false) => Verdict::Different,
+            (false, true) if changing.is_empty() => Verdict::Equal,
+            (false, _) => Verdict::Behind,
+        })
     }
 
     async fn unequal_slices(&mut self, is_connected: &mut bool) -> Result<Vec<usize>> {

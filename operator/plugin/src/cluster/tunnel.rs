@@ -18,7 +18,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A forwarded connection to an instance.
 pub(crate) struct Tunnel {
-    instance: String,
+    pub(crate) instance: String,
     pub(crate) connection: Connection,
     /// Forwards until it is dropped.
     _forwarder: Portforwarder,

@@ -3,7 +3,7 @@
 use kube::ResourceExt as _;
 use tandem_api::instances::MemberStatus;
 use tandem_api::labels;
-use tandem_operator_core::tools::compare::{Comparison, Side};
+use tandem_operator_core::tools::compare::{Comparison, Side, Verdict};
 
 use crate::args::{Compare, Target};
 use crate::cluster::api::Cluster;
@@ -50,10 +50,8 @@ pub(crate) async fn run(
             there: Side(&mut there.connection, one.terms.target.0),
             timeout: options.timeout,
         };
-        is_equal &= comparison
-            .run()
-            .await
-            .map_err(|error| Error::Compare(error.into()))?;
+        let verdict = comparison.run().await;
+        is_equal &= verdict.map_err(|error| Error::Compare(error.into()))? == Verdict::Equal;
     }
     is_equal.then_some(()).ok_or(Error::KeysDiffer)
 }

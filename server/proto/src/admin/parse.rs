@@ -14,7 +14,7 @@ use crate::refusal::Refusal;
 use crate::secret::Secret;
 use crate::shards::Move;
 use crate::status::quorum::{Stamp, Term, Voters};
-use crate::status::{DIGEST_SLICES, Route, SERVER_ID_MAX};
+use crate::status::{DIGEST_SLICES, Route, SERVER_ID_MAX, SYSTEM_DATABASE};
 
 /// Properties of the receiving instance that some arguments are checked against.
 #[derive(Debug, Clone, Copy)]
@@ -370,7 +370,9 @@ fn bulk(name: &[u8], args: &[&[u8]], context: Context) -> Result<BulkCommand, Pa
             return Err(ParseError::NoSuchSlice);
         }
         match number(database)? {
-            database if database < context.database_count => Ok((StoredDatabase(database), slice)),
+            database if database < context.database_count || database == SYSTEM_DATABASE.0 => {
+                Ok((StoredDatabase(database), slice))
+            }
             database => Err(ParseError::NoSuchDatabase(database)),
         }
     };
