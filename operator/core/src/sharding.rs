@@ -11,7 +11,7 @@ use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_plan::Address;
 use tandem_plan::sharding::{self, SeenShard, SeenShards, ShardInstances, Sharding};
 use tandem_proto::ShardId;
-use tandem_proto::shards::{Assignment, Directory, Map, Shard};
+use tandem_proto::shards::{Assignment, Directory, Map, Shard, ShardStatus};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -337,7 +337,10 @@ async fn ask(
         Some((address, client)) if address == *writer => client,
         _ => InstanceClient::connect_with_any(writer, &view.access, COMMAND_TIMEOUT).await?,
     };
-    seen.status = Some(client.shard_status().await?);
+    seen.status = shard_status(&mut client).await?;
+    if seen.status.is_none() {
+        return Ok(());
+    }
     let older = |it: &Assignment| u64::from(!is_newcomer)..it.map.epoch;
     let epoch = seen.epoch().unwrap_or_default();
     if let Some(assignment) = assignment.filter(|it| older(it).contains(&epoch)) {
@@ -350,4 +353,70 @@ async fn ask(
     }
     *line = Some((writer.clone(), client));
     Ok(())
+}
+
+/// Returns the status of a shard, unless the instance cannot speak for it.
+///
+/// Only a primary can say that its shard has no map. A former one that has lost its volume keeps `-rw` until it is
+/// replaced. If the stored map were lost too, its answer would lead to a new first map, which hides the data.
+async fn shard_status(client: &mut InstanceClient) -> Result<Option<ShardStatus>, Error> {
+    let status = client.shard_status().await?;
+    if status.assignment.is_some() {
+        return Ok(Some(status));
+    }
+    if client.status().await?.incarnation.is_none() {
+        return Ok(None);
+    }
+    // It may have got the map, and then its role, since the first answer.
+    client.shard_status().await.map(Some)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    /// Answers one connection as an instance without a map. Only a primary has an incarnation.
+    async fn serve(listener: TcpListener, incarnation: Value) {
+        let status = json!({
+            "format": 1, "instance_id": "a", "cluster_id": "c", "server_id": 1, "epoch": 1, "role": "waiting",
+            "incarnation": incarnation, "writable": false, "eligible": true, "priority": 1, "now_ms": 0,
+            "uptime_ms": 0, "pid": 0, "databases": [], "links": [], "receivers": [], "members": [],
+            "last_sync_age_ms": 0, "poisoned": false, "sites": {},
+        });
+        let bulk = |value: &Value| format!("${}\r\n{value}\r\n", value.to_string().len());
+        let (mut socket, _) = listener.accept().await.unwrap();
+        let mut buffer = [0; 256];
+        while let Ok(length @ 1..) = socket.read(&mut buffer).await {
+            let reply = match str::from_utf8(&buffer[..length]).unwrap() {
+                request if request.contains("SHARDS") => bulk(&json!(ShardStatus::default())),
+                request if request.contains("STATUS") => bulk(&status),
+                _ => "-ERR unknown subcommand\r\n".to_owned(),
+            };
+            socket.write_all(reply.as_bytes()).await.unwrap();
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_primary_can_say_that_its_shard_has_no_map() {
+        for (incarnation, expected) in [
+            (json!(null), None),
+            (json!("01"), Some(ShardStatus::default())),
+        ] {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = Address {
+                host: "127.0.0.1".into(),
+                port: listener.local_addr().unwrap().port(),
+            };
+            tokio::spawn(serve(listener, incarnation));
+            let connected = InstanceClient::connect(&address, None, Duration::from_secs(30)).await;
+            assert_eq!(
+                shard_status(&mut connected.unwrap()).await.unwrap(),
+                expected
+            );
+        }
+    }
 }

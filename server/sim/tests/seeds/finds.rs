@@ -184,10 +184,10 @@ fn a_leader_that_resigns_at_once_leaves_writes_in_doubt() {
 fn each_rule_of_a_move_is_needed() {
     use tandem_link::Rule::{Agree, Closed, Complete, FirstMap, Intent, Leave};
     for (rule, class, known) in [
-        (Leave, "shown record lost", expect!["1000000001"]),
+        (Leave, "shown record lost", expect!["1000000055"]),
         (Agree, "two shards", expect!["1000000000"]),
         (Closed, "two shards", expect!["1000000006"]),
-        (Complete, "shown record lost", expect!["1000000595"]),
+        (Complete, "shown record lost", expect!["1000000983"]),
         (FirstMap, "no convergence", expect!["1000000120"]),
         (Intent, "two shards", expect!["1000000016"]),
     ] {

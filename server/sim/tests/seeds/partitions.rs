@@ -131,6 +131,10 @@ impl World {
         let epoch = map::status(&member)?
             .assignment
             .map_or(0, |it| it.map.epoch);
+        // As for the shard controller, only a primary can say that its shard has no map.
+        if epoch == 0 && !member.is_master() {
+            return None;
+        }
         let new = new.filter(|it| (u64::from(!is_newcomer)..it.map.epoch).contains(&epoch));
         let assigned = new.map(|it| (it.map.epoch, map::assign(&member, it)));
         let (status, name) = (map::status(&member), self.name(at));
