@@ -36,7 +36,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How far the copy of a database has come.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Standing {
+enum CopyState {
     Copying,
     /// It has all changes that the source has reported, but there may be others.
     Following,
@@ -180,10 +180,10 @@ async fn copy(copiers: &mut [Copier], options: &CopyOptions) -> Result<bool> {
 
 /// Copies all keys, and then their changes until the user asks for the cut-over.
 async fn follow(copiers: &mut [Copier], needs_all_databases: bool) -> Result<Signal> {
-    let standings = vec![Cell::new(Standing::Copying); copiers.len()];
+    let standings = vec![Cell::new(CopyState::Copying); copiers.len()];
     let is_stopped = Cell::new(false);
     let covered = covered_databases(copiers);
-    let follow_one = async |(copier, standing): (&mut Copier, &Cell<Standing>)| {
+    let follow_one = async |(copier, standing): (&mut Copier, &Cell<CopyState>)| {
         copier.scan().await?;
         copier.verify_early().await;
         copier.check_links().await;
@@ -199,9 +199,9 @@ async fn follow(copiers: &mut [Copier], needs_all_databases: bool) -> Result<Sig
                 checking.done(begun);
             }
             standing.set(if copier.is_current() {
-                Standing::CaughtUp
+                CopyState::CaughtUp
             } else {
-                Standing::Following
+                CopyState::Following
             });
             sleep(POLL_INTERVAL).await;
         }
@@ -231,28 +231,28 @@ async fn warn_of_new_databases(copier: &mut Copier, covered: &BTreeSet<u32>) -> 
 }
 
 /// Tells the user when to cut over, and waits for SIGINT. Until then, that signal ends the process.
-async fn await_cut_over(standings: &[Cell<Standing>]) -> Result<Signal> {
+async fn await_cut_over(standings: &[Cell<CopyState>]) -> Result<Signal> {
     let has_reached = |wanted| standings.iter().all(|it| it.get() >= wanted);
     let reach = async |wanted| {
         while !has_reached(wanted) {
             sleep(POLL_INTERVAL).await;
         }
     };
-    reach(Standing::Following).await;
+    reach(CopyState::Following).await;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let steps = format!(
         "To cut over, stop the writes to the source, press Ctrl-C (or run `kill -INT {}`), and wait for the \
          verification. Then move the clients.",
         std::process::id()
     );
-    if !has_reached(Standing::CaughtUp) {
+    if !has_reached(CopyState::CaughtUp) {
         view::put(&format!(
             "The copy is ready, but may lack changes that the source has not reported. {steps}\n"
         ));
     }
     tokio::select! {
         _ = interrupt.recv() => {}
-        () = reach(Standing::CaughtUp) => {
+        () = reach(CopyState::CaughtUp) => {
             view::put(&format!("The copy has caught up. {steps}\n"));
             interrupt.recv().await;
         }

@@ -1,6 +1,6 @@
 //! The operator's client for one instance: one connection, with a timeout for each command.
 //!
-//! Each command waits for the [`Mandate`], so that a leader that was replaced during a stall changes nothing. Only
+//! Each command waits for the [`Leadership`], so that a leader that was replaced during a stall changes nothing. Only
 //! `TANDEM STATUS` is exempt: a probe that waited would count as missed, and a healthy instance would look hung.
 
 mod access;
@@ -20,13 +20,13 @@ use tandem_proto::admin::{
     ShardsCommand,
 };
 use tandem_proto::shards::{Assignment, Directory, ShardStatus, Successor};
-use tandem_proto::status::quorum::{Preferences, Stamp, Voters};
+use tandem_proto::status::quorum::{CharterStamp, Preferences, Voters};
 use tandem_proto::status::{InstanceStatus, Route, StatusError};
 use tandem_proto::value::Value;
 use tandem_proto::{Epoch, InstanceId, ServerId};
 use tokio::time::timeout;
 
-use crate::mandate::{Deposed, Mandate};
+use crate::leadership::{Deposed, Leadership};
 
 pub use access::{
     AUTHORITIES_KEY, Access, CERTIFICATE_KEY, Identity, IdentityError, PRIVATE_KEY_KEY,
@@ -127,7 +127,7 @@ pub struct Promotion {
 pub struct InstanceClient {
     address: Address,
     connection: Connection,
-    mandate: Mandate,
+    leadership: Leadership,
     response_timeout: Duration,
     /// Whether the last probe has shown an `rw-port`. Without one, `PROBE` has nothing to confirm.
     has_rw_port: bool,
@@ -158,7 +158,7 @@ impl InstanceClient {
         Ok(Self {
             address: address.clone(),
             connection,
-            mandate: access.mandate.clone(),
+            leadership: access.leadership.clone(),
             response_timeout,
             has_rw_port: false,
         })
@@ -217,7 +217,7 @@ impl InstanceClient {
 
     async fn ask_status(&mut self, command: AdminCommand) -> Result<InstanceStatus, Error> {
         let args = command.to_args();
-        let reply = self.call_without_mandate("TANDEM STATUS", &args).await?;
+        let reply = self.call_without_leadership("TANDEM STATUS", &args).await?;
         InstanceStatus::parse(reply.as_bytes().unwrap_or_default()).map_err(|source| {
             Error::Status {
                 address: self.address.clone(),
@@ -298,7 +298,7 @@ impl InstanceClient {
     pub async fn prefer(
         &mut self,
         epoch: Epoch,
-        seen: Stamp,
+        seen: CharterStamp,
         preferences: &Preferences,
     ) -> Result<(), Error> {
         let command = QuorumCommand::Prefer {
@@ -441,11 +441,11 @@ impl InstanceClient {
 
     /// Sends a command. `verb` names it in errors, which must not show its arguments.
     async fn call(&mut self, verb: &str, args: &[impl AsRef<[u8]>]) -> Result<Value, Error> {
-        self.mandate.confirm().await?;
-        self.call_without_mandate(verb, args).await
+        self.leadership.confirm().await?;
+        self.call_without_leadership(verb, args).await
     }
 
-    async fn call_without_mandate(
+    async fn call_without_leadership(
         &mut self,
         verb: &str,
         args: &[impl AsRef<[u8]>],
@@ -521,14 +521,14 @@ mod tests {
         let (client, mut instance) = tokio::join!(login, accept(&listener));
         let mut client = client.unwrap();
         let before_stall = Instant::now().checked_sub(Duration::from_secs(2));
-        access.mandate.begin(before_stall.unwrap());
+        access.leadership.begin(before_stall.unwrap());
 
         instance.write_all(b"+OK\r\n").await.unwrap();
         let probed = timeout(PATIENCE, client.probe(600)).await.unwrap();
         assert!(matches!(probed, Err(Error::Status { .. })));
 
         let change = client.store_directory(Directory::default());
-        let (changed, ()) = futures::future::join(change, async { access.mandate.end() }).await;
+        let (changed, ()) = futures::future::join(change, async { access.leadership.end() }).await;
         assert!(matches!(changed, Err(Error::Deposed(_))));
 
         drop(client);

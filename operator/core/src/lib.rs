@@ -22,7 +22,7 @@ mod duplicate;
 pub mod error;
 pub mod failover_reports;
 pub mod instance_client;
-pub mod mandate;
+pub mod leadership;
 pub mod observe;
 pub mod page;
 pub mod reconcile;

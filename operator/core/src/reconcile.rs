@@ -121,10 +121,10 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
 
     /// Reconciles until the future is dropped.
     pub async fn run(&mut self) {
-        let mandate = self.runtime.access().mandate;
+        let leadership = self.runtime.access().leadership;
         loop {
             // A plan must not rely on answers from before a stall of the operator, nor on its leadership then.
-            while mandate.confirm().await.is_err() || self.tracker.is_catching_up() {
+            while leadership.confirm().await.is_err() || self.tracker.is_catching_up() {
                 tokio::time::sleep(CATCH_UP_PAUSE).await;
             }
             let began = Instant::now();

@@ -174,7 +174,7 @@ pub trait Runtime: Send + Sync + 'static {
     fn stop(&self, instance: &InstanceName)
     -> impl Future<Output = Result<(), Self::Error>> + Send;
 
-    /// Returns the credentials for the instances, and the mandate of this operator.
+    /// Returns the credentials for the instances, and the leadership of this operator.
     fn access(&self) -> Access;
 
     /// Returns the duplications that are declared for the resource, without waiting.

@@ -27,7 +27,7 @@ use futures::future::{LocalBoxFuture, join_all};
 use kube::client::ClientBuilder;
 use kube::{Client, Config};
 use tandem_operator_core::error::chain;
-use tandem_operator_core::mandate::Mandate;
+use tandem_operator_core::leadership::Leadership;
 use tandem_operator_core::page::{self, Board};
 use tandem_operator_core::resource::kinds::{self, PerKind};
 use tandem_operator_core::system::signals::shutdown_signal;
@@ -110,9 +110,9 @@ pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) ->
         options.metrics_address = (Ipv6Addr::UNSPECIFIED, port).into();
     }
     let metrics = Arc::new(Metrics::new().with_log_lines_dropped(log_lines_dropped));
-    let mandate = Mandate::default();
-    let (client, namespace) = connect(&metrics, mandate.clone()).await?;
-    let world = World::with_mandate(client, mandate);
+    let leadership = Leadership::default();
+    let (client, namespace) = connect(&metrics, leadership.clone()).await?;
+    let world = World::with_leadership(client, leadership);
     let health = http::Readiness::new(Arc::clone(&world.health));
     let board = Board::default();
     let _serving = serve(&options, &metrics, &health, &board).await?;
@@ -133,8 +133,8 @@ pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) ->
     health.set_ready();
     tracing::info!(namespaces = ?scope.namespaces, image = options.image, "all watches are synchronised");
 
-    // A separate client, so that renewals of the Lease wait neither for other requests nor for the mandate.
-    let (leading, _) = connect(&metrics, Mandate::default()).await?;
+    // A separate client, so that renewals of the Lease wait neither for other requests nor for the leadership.
+    let (leading, _) = connect(&metrics, Leadership::default()).await?;
     let namespace = options.leader_namespace.as_ref().unwrap_or(&namespace);
     let lease = format!("{namespace}/{}", options.leader_lease);
     let candidate = Candidate::new(
@@ -184,22 +184,22 @@ pub async fn manage(
         return;
     };
     let health = &shared.world.health;
-    let mandate = &shared.world.mandate;
+    let leadership = &shared.world.leadership;
     loop {
         health.restored().await;
         let term = async {
-            candidate.acquire(mandate).await;
+            candidate.acquire(leadership).await;
             tokio::select! {
                 _ = lead() => None,
-                reason = candidate.renew_until_lost(&shared.sight, mandate) => Some(reason),
-                () = mandate.detect_stalls() => None,
+                reason = candidate.renew_until_lost(&shared.sight, leadership) => Some(reason),
+                () = leadership.detect_stalls() => None,
             }
         };
         let ended = tokio::select! {
             lost = term => Ok(lost),
             problem = health.lost() => Err(problem),
         };
-        mandate.end();
+        leadership.end();
         shared.metrics.set_leader(false);
         shared.world.duplications.clear();
         match ended {
@@ -244,7 +244,10 @@ async fn serve(
     Ok(tasks)
 }
 
-async fn connect(metrics: &Arc<Metrics>, mandate: Mandate) -> Result<(Client, String), Error> {
+async fn connect(
+    metrics: &Arc<Metrics>,
+    leadership: Leadership,
+) -> Result<(Client, String), Error> {
     let config = Config::infer().await.map_err(|source| Error::Connect {
         source: Box::new(source),
     })?;
@@ -258,6 +261,6 @@ async fn connect(metrics: &Arc<Metrics>, mandate: Mandate) -> Result<(Client, St
         request
     });
     let limited =
-        ClientBuilder::new(connections, &namespace).with_layer(&calls::Limit::new(mandate));
+        ClientBuilder::new(connections, &namespace).with_layer(&calls::Limit::new(leadership));
     Ok((limited.with_layer(&counted).build(), namespace))
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
-use tandem_proto::status::quorum::{Preferences, Stamp, Voters};
+use tandem_proto::status::quorum::{CharterStamp, Preferences, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Epoch, InstanceId, ServerId};
 
@@ -43,7 +43,7 @@ pub enum Step {
         /// Its epoch.
         epoch: Epoch,
         /// Stamp of its charter. It refuses the step if that has changed.
-        seen: Stamp,
+        seen: CharterStamp,
         /// The wanted charter.
         preferences: Preferences,
     },

@@ -2,7 +2,7 @@
 
 use crate::base::machine::now;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
-use tandem_link::freshness::{Evidence, Return, Standing, Table, Wait};
+use tandem_link::freshness::{Evidence, Return, SiteState, Table, Wait};
 use tandem_lock::Mutex;
 
 /// The treatment of commands that need current data.
@@ -84,7 +84,7 @@ impl Freshness {
         self.state.lock().wait.filter(|_| is_closed)
     }
 
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> SiteState {
         self.state.lock().progress.standing(now())
     }
 

@@ -28,7 +28,7 @@ mod system_tail;
 mod tail;
 mod users;
 
-pub use digest::{Compared, Digest, Digesting, Mark};
+pub use digest::{Compared, Digest, Digesting, LogEnd};
 pub use edits::{Change, Edit};
 pub use error::BackupError;
 pub use export::Export;

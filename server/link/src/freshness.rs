@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! receiver ─ question, with its own time ───────────────────────▶ source
-//! receiver ◀─ Standing: at once ───────────────────────────────── source
+//! receiver ◀─ SiteState: at once ───────────────────────────────── source
 //! receiver ◀─ Report: after the log that the source had by then ─ source
 //! ```
 //!
@@ -16,6 +16,6 @@ mod returning;
 mod table;
 
 pub use limit::{Admission, Limit, Unconfirmed};
-pub use report::{CURRENT_MS, QUESTION_PERIOD_MS, Report, Scope, Sent, Standing};
+pub use report::{CURRENT_MS, QUESTION_PERIOD_MS, Report, Scope, Sent, SiteState};
 pub use returning::{Evidence, Need, Return, Source, Wait};
 pub use table::{Absence, Sending, Table};

@@ -55,7 +55,7 @@ pub const AILING: u64 = 3;
 /// Marks a `Pong` of the receiver that asks for a [`Message::Freshness`]. Its `clock_ms` is the receiver's uptime.
 pub const FRESHNESS_WANTED: u64 = 5;
 
-/// Marks a `Pong` of either side, whose `clock_ms` is its [`Standing`](crate::freshness::Standing).
+/// Marks a `Pong` of either side, whose `clock_ms` is its [`SiteState`](crate::freshness::SiteState).
 pub const STANDING: u64 = 6;
 
 /// Marks a `Pong` of a replica, whose `clock_ms` says how far it has prepared the merge of one database.

@@ -49,7 +49,7 @@ pub use candidacy::{
 pub(crate) use leader::{Holding, VoterReport};
 pub use lease::Lease;
 pub use rest::Rest;
-pub use standing::{Standing, StandingFile};
+pub use standing::{StandingFile, VoterState};
 pub use state::{BEACON_PERIOD_MS, Gate, LEASE_MS, Quorum, QuorumError};
 pub use step_down::{DRAIN_MS, Departure, STEP_DOWN_MS, StepDown};
 pub(crate) use tally::Vote;

@@ -35,13 +35,13 @@ pub(crate) fn name_after(last: &[u8], number_min: u64, incarnation: u64) -> Name
     (u128::from(number) << 64 | u128::from(incarnation)).to_be_bytes()
 }
 
-/// Name of the patch that claims the right to fold. It changes nothing, and sorts before all others.
-pub(crate) const CLAIM: Name = [0; 16];
+/// Name of the patch that asks for the right to fold. It changes nothing, and sorts before all others.
+pub(crate) const TAKEOVER: Name = [0; 16];
 
-/// Whether an effect claims the right to fold a string. Its writer waits for a record of every other master.
+/// Whether an effect asks for the right to fold a string. Its writer waits for a record of every other master.
 #[inline]
-pub fn is_claim(effect: &Effect<'_>) -> bool {
-    matches!(effect, Effect::Put { cell: CellId::Element(Kind::String, name), .. } if **name == CLAIM)
+pub fn is_takeover(effect: &Effect<'_>) -> bool {
+    matches!(effect, Effect::Put { cell: CellId::Element(Kind::String, name), .. } if **name == TAKEOVER)
 }
 
 /// The name of a patch that says which bits it changes.

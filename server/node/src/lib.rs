@@ -6,7 +6,8 @@
 //! notify        pub/sub, keyspace events, tracking, MONITOR, blocked clients
 //! feed          snapshots and writes for Redis servers that follow this one
 //! state         shared state: server, sessions, turns, scripts
-//! moves         partitions that arrive from other shards, and leave for them; shared definitions
+//! sharing       users, functions, scripts and settings that shards and linked clusters keep equal
+//! moves         partitions that arrive from other shards, and leave for them
 //! import        replication from Redis, and RDB files
 //! report        INFO, TANDEM STATUS, metrics and probes
 //! commands      admission and execution of commands
@@ -33,5 +34,6 @@ pub mod notify;
 pub mod process;
 pub mod report;
 mod sentinel;
+mod sharing;
 pub mod state;
 pub mod stats;

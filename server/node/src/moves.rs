@@ -10,13 +10,10 @@
 
 pub(crate) mod announce;
 mod arrive;
-pub(crate) mod clusters;
-mod definitions;
-mod earlier;
 pub(crate) mod leave;
 mod room;
-pub(crate) mod sharing;
 
+use crate::sharing;
 use crate::state::pause_guard::COMMANDS_TIMEOUT;
 use crate::state::server::Server;
 use std::sync::Arc;

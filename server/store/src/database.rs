@@ -227,7 +227,7 @@ pub struct Database {
     concurrent: AtomicU64,
     /// Whether another master waits for a local record which shows that its removal was seen.
     owes_heartbeat: AtomicBool,
-    /// Whether another master waits for a local record which shows that its claim to a string was seen.
+    /// Whether another master waits for a local record which shows that its takeover of a string was seen.
     owes_confirmation: AtomicBool,
     /// Whether records have arrived or origins have become complete since the sweeper last asked.
     has_news: AtomicBool,

@@ -20,11 +20,11 @@
 pub mod audit;
 mod bookmark;
 mod changes;
-mod claim;
 mod compare;
 mod digests;
 mod discard;
 mod full_resync;
+mod guard;
 mod image;
 mod ingest;
 mod large;

@@ -198,7 +198,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         Message::Chain(["0123abcd".into()].into()),
         Message::FullBegin {
             database,
-            mode: FullMode::Replace,
+            mode: FullMode::Rescue,
             bytes: 1 << 30,
             history: &history,
         },

@@ -18,7 +18,7 @@ use super::rw::{self, MoveError};
 use super::settings;
 use crate::error::{BoxError, chain};
 use crate::instance_client::{self, COMMAND_TIMEOUT, InstanceClient, Promotion};
-use crate::mandate::Deposed;
+use crate::leadership::Deposed;
 use crate::runtime::Runtime;
 
 /// Added to the collection time to get the timeout of a promotion.
@@ -82,9 +82,9 @@ impl<R: Runtime> StepTask<R> {
     /// Runs the step. Every command has a timeout.
     pub(super) async fn run(&self) -> Result<Done, StepError> {
         self.check_claim().await?;
-        // Each command waits for the mandate too, but an election during that wait would go unnoticed.
-        let mandate = self.runtime.access().mandate;
-        mandate.confirm().await?;
+        // Each command waits for the leadership too, but an election during that wait would go unnoticed.
+        let leadership = self.runtime.access().leadership;
+        leadership.confirm().await?;
         self.check_elections().await?;
         self.execute().await
     }

@@ -14,7 +14,7 @@ use tandem_client::validity::Validity;
 use tandem_client::{Connection, Stream};
 use tandem_plan::Address;
 
-use crate::mandate::Mandate;
+use crate::leadership::Leadership;
 
 /// Key of the certificate in a Secret, as cert-manager writes it.
 pub const CERTIFICATE_KEY: &str = "tls.crt";
@@ -34,7 +34,7 @@ pub struct Access {
     /// The certificate that the instances and the operator present to each other; `None` without TLS.
     pub identity: Option<Identity>,
     /// The right to send commands other than requests for the status.
-    pub mandate: Mandate,
+    pub leadership: Leadership,
 }
 
 impl Access {

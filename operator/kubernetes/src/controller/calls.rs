@@ -1,5 +1,5 @@
 //! Limits concurrent requests to the API server. Each needs its own connection, so hundreds of starting resources
-//! would otherwise use hundreds of megabytes and overload the API server. A write also needs the [`Mandate`].
+//! would otherwise use hundreds of megabytes and overload the API server. A write also needs the [`Leadership`].
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use hyper::{Method, Request, Uri};
-use tandem_operator_core::mandate::Mandate;
+use tandem_operator_core::leadership::Leadership;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 use tower::{BoxError, Layer, Service};
@@ -55,15 +55,15 @@ impl Class {
 pub(super) struct Limit {
     urgent: Arc<Semaphore>,
     usual: Arc<Semaphore>,
-    mandate: Mandate,
+    leadership: Leadership,
 }
 
 impl Limit {
-    pub(super) fn new(mandate: Mandate) -> Self {
+    pub(super) fn new(leadership: Leadership) -> Self {
         Self {
             urgent: Arc::new(Semaphore::new(CALLS_MAX)),
             usual: Arc::new(Semaphore::new(CALLS_MAX)),
-            mandate,
+            leadership,
         }
     }
 }
@@ -107,7 +107,7 @@ where
             Class::Usual => (Some(Arc::clone(&self.limit.usual)), ANSWER_TIMEOUT),
         };
         let is_write = !request.method().is_safe();
-        let mandate = self.limit.mandate.clone();
+        let leadership = self.limit.leadership.clone();
         // The future is lazy, so the request is not sent before the permit is acquired.
         let answer = self.inner.call(request);
         Box::pin(async move {
@@ -116,7 +116,7 @@ where
                 None => None,
             };
             if is_write {
-                mandate.confirm().await?;
+                leadership.confirm().await?;
             }
             timeout(limit, answer).await?.map_err(Into::into)
         })
@@ -151,7 +151,7 @@ mod tests {
                 pending::<Result<(), BoxError>>().await
             }
         });
-        let mut client = Limit::new(Mandate::default()).layer(server);
+        let mut client = Limit::new(Leadership::default()).layer(server);
         let mut all = |method: &Method, uri: &str| {
             let calls = (0..MANY).map(|_| client.call(call(method.clone(), uri)));
             let mut calls = join_all(calls.collect::<Vec<_>>());
@@ -169,12 +169,12 @@ mod tests {
 
     #[tokio::test]
     async fn a_former_leader_reads_but_does_not_write() {
-        let mandate = Mandate::default();
+        let leadership = Leadership::default();
         let server = service_fn(|_: Request<()>| async { Ok::<(), BoxError>(()) });
-        let mut client = Limit::new(mandate.clone()).layer(server);
+        let mut client = Limit::new(leadership.clone()).layer(server);
         let pod = "/api/v1/namespaces/ns/pods/dm-a-0";
         let queued = client.call(call(Method::DELETE, pod));
-        mandate.end();
+        leadership.end();
         queued.await.unwrap_err();
         client.call(call(Method::GET, pod)).await.unwrap();
     }

@@ -18,7 +18,7 @@ use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
 use parking_lot::Mutex;
 use tandem_operator_core::error::chain;
-use tandem_operator_core::mandate::Mandate;
+use tandem_operator_core::leadership::Leadership;
 use tandem_operator_core::system::random::random_password;
 use tokio::time::{sleep, timeout};
 
@@ -100,14 +100,14 @@ impl Candidate {
     }
 
     /// Waits until this operator is the leader.
-    pub(super) async fn acquire(&self, mandate: &Mandate) {
+    pub(super) async fn acquire(&self, leadership: &Leadership) {
         let mut leader: Option<ObservedLeader> = None;
         loop {
             let sent_at = Instant::now();
             match timeout(CALL_TIMEOUT, self.attempt(leader.as_ref(), Tenure::Keep)).await {
                 Ok(Ok(Attempt::Held)) => {
                     tracing::info!(identity = self.identity, "elected as leader");
-                    mandate.begin(sent_at);
+                    leadership.begin(sent_at);
                     return;
                 }
                 Ok(Ok(Attempt::HeldBy {
@@ -148,11 +148,11 @@ impl Candidate {
     }
 
     /// Renews the Lease until leadership is lost, and returns the reason.
-    pub(super) async fn renew_until_lost(&self, sight: &Sight, mandate: &Mandate) -> String {
+    pub(super) async fn renew_until_lost(&self, sight: &Sight, leadership: &Leadership) -> String {
         let mut renewed = Instant::now();
         let mut tenure = Tenure::Keep;
         loop {
-            let pause = if mandate.is_in_doubt() {
+            let pause = if leadership.is_in_doubt() {
                 RENEW_IN_DOUBT
             } else {
                 RENEW
@@ -163,7 +163,7 @@ impl Candidate {
             match timeout(RENEW_TIMEOUT, self.attempt(None, tenure)).await {
                 Ok(Ok(Attempt::Held)) => {
                     renewed = Instant::now();
-                    mandate.renew(sent_at);
+                    leadership.renew(sent_at);
                 }
                 Ok(Ok(Attempt::HeldBy { holder, .. })) => return format!("{holder} leads"),
                 Ok(Ok(Attempt::Conflict)) => {}

@@ -428,7 +428,7 @@ impl Runtime for KubernetesRuntime {
         Access {
             passwords: self.passwords.read().clone(),
             identity,
-            mandate: self.world.mandate.clone(),
+            leadership: self.world.leadership.clone(),
         }
     }
 

@@ -111,7 +111,7 @@ impl KubernetesShards {
         announcer: Announcer,
     ) -> Self {
         let mut credentials = Credentials::default();
-        credentials.access.mandate.clone_from(&world.mandate);
+        credentials.access.leadership.clone_from(&world.leadership);
         Self {
             writes: Writes::new(Arc::clone(&world)),
             entrances: Entrances::new(Arc::clone(&world)),

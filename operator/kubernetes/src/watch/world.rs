@@ -20,7 +20,7 @@ use kube::{Api, Client, Resource};
 use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use tandem_api::labels;
-use tandem_operator_core::mandate::Mandate;
+use tandem_operator_core::leadership::Leadership;
 use tokio::sync::{Notify, Semaphore};
 
 use super::duplications::Duplications;
@@ -79,7 +79,7 @@ const POD_STARTS: usize = 16;
 /// The operator's view of the cluster.
 pub struct World {
     pub client: Client,
-    pub(crate) mandate: Mandate,
+    pub(crate) leadership: Leadership,
     pub pods: Cache<Pod>,
     /// Managed volume claims.
     pub volumes: Cache<PersistentVolumeClaim>,
@@ -113,15 +113,15 @@ impl Debug for World {
 
 impl World {
     pub fn new(client: Client) -> Arc<Self> {
-        Self::with_mandate(client, Mandate::default())
+        Self::with_leadership(client, Leadership::default())
     }
 
-    /// Creates the view for a client whose writes depend on `mandate`.
-    pub(crate) fn with_mandate(client: Client, mandate: Mandate) -> Arc<Self> {
+    /// Creates the view for a client whose writes depend on `leadership`.
+    pub(crate) fn with_leadership(client: Client, leadership: Leadership) -> Arc<Self> {
         let children = KINDS.map(|kind| (kind, Cache::default())).into();
         Arc::new(Self {
             client,
-            mandate,
+            leadership,
             pods: Cache::default(),
             volumes: Cache::default(),
             leases: Cache::default(),

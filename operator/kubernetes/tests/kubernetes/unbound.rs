@@ -107,7 +107,7 @@ async fn a_claim_that_may_hold_data_stays_in_use() {
 
 #[tokio::test]
 async fn a_class_that_admission_has_changed_is_not_corrected() {
-    let pending = Pending::start(&json!({"spec": {"storageClassName": "mandated"}})).await;
+    let pending = Pending::start(&json!({"spec": {"storageClassName": "leadershipd"}})).await;
     assert!(!pending.is_outdated());
 }
 

@@ -7,7 +7,7 @@ use tandem_api::InstanceName;
 use tandem_proto::InstanceId;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::quorum::{
-    Charter, ELECTORS_MIN, ElectionMode, ElectionTiming, Preferences, Stamp,
+    Charter, CharterStamp, ELECTORS_MIN, ElectionMode, ElectionTiming, Preferences,
 };
 
 use super::decision::{Clock, Decision, Group};
@@ -138,7 +138,7 @@ fn prefer_step(leader: Present<'_>, wanted: Preferences) -> Option<Step> {
     (!is_known).then(|| Step::Prefer {
         instance: leader.name.clone(),
         epoch: status.epoch,
-        seen: Stamp::of(status.charter()),
+        seen: CharterStamp::of(status.charter()),
         preferences: wanted,
     })
 }

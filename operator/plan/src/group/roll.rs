@@ -3,7 +3,7 @@
 use tandem_api::InstanceName;
 use tandem_proto::InstanceId;
 use tandem_proto::status::InstanceStatus;
-use tandem_proto::status::quorum::{Charter, ElectionMode, QuorumStatus, Stamp, Term};
+use tandem_proto::status::quorum::{Charter, CharterStamp, ElectionMode, QuorumStatus, Term};
 
 use super::decision::{Clock, Group};
 use crate::electorate::Electorate;
@@ -30,7 +30,7 @@ impl<'a> Roll<'a> {
     /// those that have missed a term: an old volume keeps a charter that its group may have dropped.
     pub(super) fn call(group: Group<'a>, observed: &'a Observed, clock: Clock<'_>) -> Option<Self> {
         Self::with_latest(group, observed, clock, |it| {
-            (synced(it), Stamp::of(it.charter()))
+            (synced(it), CharterStamp::of(it.charter()))
         })
     }
 
@@ -40,7 +40,7 @@ impl<'a> Roll<'a> {
         observed: &'a Observed,
         clock: Clock<'_>,
     ) -> Option<Self> {
-        Self::with_latest(group, observed, clock, |it| Stamp::of(it.charter()))
+        Self::with_latest(group, observed, clock, |it| CharterStamp::of(it.charter()))
     }
 
     fn with_latest<K: Ord>(
@@ -118,7 +118,7 @@ impl<'a> Roll<'a> {
         };
         let is_settled = self.leader().is_some_and(|it| {
             let leader = it.status.leader();
-            Stamp::of(it.status.charter()) == stamp && leader.is_some_and(|it| it.is_settled)
+            CharterStamp::of(it.status.charter()) == stamp && leader.is_some_and(|it| it.is_settled)
         });
         self.charter.mode == ElectionMode::Paused
             && (is_settled || self.charter.voters.has_majorities(has_stored))

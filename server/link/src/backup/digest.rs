@@ -20,13 +20,13 @@ const CHANGED_MAX: usize = 250_000;
 
 /// The end of a database's log at some time.
 #[derive(Debug, Clone)]
-pub struct Mark {
+pub struct LogEnd {
     pub(super) lsn: Lsn,
     vv: VersionVector,
     held: Frontier,
 }
 
-impl Mark {
+impl LogEnd {
     /// Returns the current end.
     pub fn of(database: &Database) -> Self {
         let commit = database.commit();
@@ -119,7 +119,7 @@ impl Digest {
 /// A digest in progress.
 pub struct Digesting {
     database: Arc<Database>,
-    mark: Mark,
+    mark: LogEnd,
     reader: ChangeReader,
     /// The first and the last hash that remain; `None` at the end.
     rest: Option<(u64, u64)>,
@@ -131,7 +131,7 @@ pub struct Digesting {
 
 impl Digesting {
     /// Begins the digest of a database as of a mark.
-    pub fn begin(database: &Arc<Database>, mark: Mark) -> Result<Self, BackupError> {
+    pub fn begin(database: &Arc<Database>, mark: LogEnd) -> Result<Self, BackupError> {
         database.flush_all()?;
         Ok(Self {
             database: Arc::clone(database),

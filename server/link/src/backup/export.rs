@@ -1,7 +1,7 @@
 //! Reads a database as frames while clients keep writing. The frames omit the `Numbering` that `SWAPDB` has left, so a
 //! restore into any database does not renumber the others.
 
-use super::digest::Mark;
+use super::digest::LogEnd;
 use super::error::BackupError;
 use super::frames::as_backed_up;
 use crate::message::{FullMode, Message, RecordsFrame};
@@ -23,7 +23,7 @@ pub struct Export {
     reader: LogReader,
     announced: usize,
     /// The end of the scan; `None` during the scan.
-    end: Option<Mark>,
+    end: Option<LogEnd>,
     _sending: Sending,
 }
 
@@ -62,7 +62,7 @@ impl Export {
     }
 
     /// Returns the moment that a complete backup shows.
-    pub fn into_mark(self) -> Option<Mark> {
+    pub fn into_mark(self) -> Option<LogEnd> {
         self.end
     }
 
@@ -89,7 +89,7 @@ impl Export {
             vv: (&commit.history.vv).into(),
         }
         .encode(out);
-        self.end = Some(Mark::new(commit.head(), &commit.history));
+        self.end = Some(LogEnd::new(commit.head(), &commit.history));
         drop(commit);
         Ok(self.database.flush_all()?)
     }

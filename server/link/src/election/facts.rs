@@ -8,7 +8,7 @@ use crate::session::endpoint::Endpoint;
 use crate::session::hearing::{Hearing, LeaderLink};
 use crate::session::milestone::Extent;
 use std::sync::Arc;
-use tandem_proto::status::quorum::{Ballot, Charter, ElectionTiming, Stamp, Term};
+use tandem_proto::status::quorum::{Ballot, Charter, CharterStamp, ElectionTiming, Term};
 use tandem_proto::{Epoch, InstanceId, StoredDatabase};
 use tandem_store::{Lsn, Store};
 
@@ -209,8 +209,8 @@ impl Facts {
         self.charter().filter(|it| it.is_binding())
     }
 
-    pub(super) fn stamp(&self) -> Stamp {
-        Stamp::of(self.charter())
+    pub(super) fn stamp(&self) -> CharterStamp {
+        CharterStamp::of(self.charter())
     }
 
     pub(super) fn timing(&self) -> ElectionTiming {

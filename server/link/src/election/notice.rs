@@ -3,7 +3,7 @@
 use crate::session::hearing::{Ailment, Stage};
 use crate::session::milestone::Milestone;
 use serde::{Deserialize, Serialize};
-use tandem_proto::status::quorum::{Ballot, Election, Stamp, Term};
+use tandem_proto::status::quorum::{Ballot, CharterStamp, Election, Term};
 use tandem_proto::{Epoch, InstanceId};
 
 /// The part that an instance plays.
@@ -56,8 +56,8 @@ pub(super) struct Stance {
 }
 
 impl Stance {
-    pub(super) fn stamp(&self) -> Stamp {
-        Stamp::of(self.ballot.charter.as_deref())
+    pub(super) fn stamp(&self) -> CharterStamp {
+        CharterStamp::of(self.ballot.charter.as_deref())
     }
 
     pub(super) fn leads(&self) -> Option<Term> {

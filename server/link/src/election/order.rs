@@ -4,7 +4,7 @@ use super::memory::{Memory, MemoryFile};
 use super::notice::Notice;
 use crate::quorum::{Nomination, Quorum, QuorumError};
 use tandem_proto::InstanceId;
-use tandem_proto::status::quorum::{Charter, Stamp, Term};
+use tandem_proto::status::quorum::{Charter, CharterStamp, Term};
 
 /// An action of an elector.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum Order {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Chore {
     /// On a leader: instances with their promised terms and stored charters.
-    pub(super) confirmations: Vec<(InstanceId, Term, Stamp)>,
+    pub(super) confirmations: Vec<(InstanceId, Term, CharterStamp)>,
     /// On a restored volume: the promise that it had made.
     pub(super) doubt: Option<(Term, InstanceId)>,
     pub(super) charter: Option<Box<Charter>>,

@@ -29,7 +29,7 @@ impl Scope {
 
 /// Whether an instance serves clients.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Standing {
+pub enum SiteState {
     /// It does.
     Serving,
     /// It [waits](super::Return) for other sites.
@@ -39,7 +39,7 @@ pub enum Standing {
     },
 }
 
-impl Standing {
+impl SiteState {
     /// Returns the number that a marked `Pong` carries.
     pub fn encode(self) -> u64 {
         match self {

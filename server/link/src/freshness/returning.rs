@@ -9,7 +9,7 @@
 //!
 //! A current instance stays so, which is why a failover within a running site does not wait. All times are uptimes.
 
-use super::report::{CURRENT_MS, Scope, Standing};
+use super::report::{CURRENT_MS, Scope, SiteState};
 use super::table::Table;
 use crate::clock::Now;
 use tandem_proto::ServerId;
@@ -27,7 +27,7 @@ pub struct Source {
     /// Time of its last message.
     pub heard_ms: u64,
     /// The last standing of the source. Until it has sent one, it may be serving.
-    pub standing: Option<Standing>,
+    pub standing: Option<SiteState>,
     /// Time up to which all is held that the source had while it was serving.
     pub current_ms: Option<u64>,
 }
@@ -41,15 +41,15 @@ impl Source {
     /// Whether the source may serve newer data than this instance has, and is sending it.
     fn is_ahead(&self, now: Now) -> bool {
         let is_heard = now.since(self.heard_ms) <= SILENCE_MS;
-        let may_serve = self.standing.is_none_or(|it| it == Standing::Serving);
+        let may_serve = self.standing.is_none_or(|it| it == SiteState::Serving);
         may_serve && is_heard && !self.is_caught_up(now)
     }
 
     /// Returns when this link, or one before it, was last catching up with a site that is known to serve.
     fn busy_ms(&self, now: Now) -> Option<u64> {
         match self.standing? {
-            Standing::Serving => self.is_ahead(now).then_some(now.uptime_ms),
-            Standing::Returning { busy_age_ms } => self.heard_ms.checked_sub(busy_age_ms?),
+            SiteState::Serving => self.is_ahead(now).then_some(now.uptime_ms),
+            SiteState::Returning { busy_age_ms } => self.heard_ms.checked_sub(busy_age_ms?),
         }
     }
 }
@@ -165,12 +165,12 @@ impl Return {
     }
 
     /// Returns what the instance tells others about itself.
-    pub fn standing(&self, now: Now) -> Standing {
+    pub fn standing(&self, now: Now) -> SiteState {
         match self.phase {
-            Phase::Waiting => Standing::Returning {
+            Phase::Waiting => SiteState::Returning {
                 busy_age_ms: self.busy_ms.map(|it| now.since(it)),
             },
-            Phase::Unconfirmed | Phase::Current => Standing::Serving,
+            Phase::Unconfirmed | Phase::Current => SiteState::Serving,
         }
     }
 

@@ -12,7 +12,7 @@ pub enum FullMode {
     /// The two states are merged (rule 6).
     Merge,
     /// The state is replaced, after the source has fetched the records that only the receiver has.
-    Replace,
+    Rescue,
     /// The state is discarded, including records that only the receiver has.
     Overwrite,
 }

@@ -34,7 +34,7 @@ pub(super) fn take_refusal(r: &mut Reader<'_>) -> Result<Refusal, DecodeError> {
 pub(super) fn mode_byte(mode: FullMode) -> u8 {
     match mode {
         FullMode::Merge => 1,
-        FullMode::Replace => 2,
+        FullMode::Rescue => 2,
         FullMode::Overwrite => 3,
     }
 }
@@ -42,7 +42,7 @@ pub(super) fn mode_byte(mode: FullMode) -> u8 {
 pub(super) fn take_mode(r: &mut Reader<'_>) -> Result<FullMode, DecodeError> {
     match r.byte("mode")? {
         1 => Ok(FullMode::Merge),
-        2 => Ok(FullMode::Replace),
+        2 => Ok(FullMode::Rescue),
         3 => Ok(FullMode::Overwrite),
         _ => Err(r.error("mode")),
     }
@@ -122,7 +122,7 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
         let requested_resync = match r.byte("requested_resync")? {
             0 => None,
             1 => Some(FullMode::Merge),
-            2 => Some(FullMode::Replace),
+            2 => Some(FullMode::Rescue),
             3 => Some(FullMode::Overwrite),
             _ => return Err(r.error("requested_resync").into()),
         };

@@ -105,7 +105,7 @@ fn of_a_full_resync() -> Vec<Message<'static>> {
     vec![
         Message::FullBegin {
             database: StoredDatabase(0),
-            mode: FullMode::Replace,
+            mode: FullMode::Rescue,
             bytes: 1 << 30,
             history: b"h",
         },

@@ -2,7 +2,7 @@
 
 use super::state::{Quorum, QuorumError};
 use std::collections::BTreeSet;
-use tandem_proto::status::quorum::{Charter, Preferences, Stamp, Term, VACANT};
+use tandem_proto::status::quorum::{Charter, CharterStamp, Preferences, Term, VACANT};
 use tandem_proto::{Epoch, InstanceId};
 use tandem_store::Store;
 
@@ -35,7 +35,7 @@ impl Quorum {
     }
 
     /// Notes the promise and the charter that another instance had stored at one moment.
-    pub fn note_stored(&self, id: &InstanceId, promised: Term, stamp: Stamp) {
+    pub fn note_stored(&self, id: &InstanceId, promised: Term, stamp: CharterStamp) {
         self.leadership
             .with_tally(|tally| tally.note_stored(id, promised, stamp));
     }
@@ -59,7 +59,7 @@ impl Quorum {
     pub fn prefer(
         &self,
         epoch: Epoch,
-        seen: Stamp,
+        seen: CharterStamp,
         preferences: Preferences,
     ) -> Result<(), QuorumError> {
         if !preferences.are_valid() {
@@ -67,7 +67,7 @@ impl Quorum {
         }
         let term = self.term_of(epoch)?;
         let outcome = self.leadership.in_term(term, |tally| {
-            let stamp = Stamp::of(tally.steering().charter());
+            let stamp = CharterStamp::of(tally.steering().charter());
             if stamp != seen {
                 return Err(QuorumError::OtherCharter(stamp));
             }
@@ -131,7 +131,7 @@ impl Quorum {
             return Ok(false);
         };
         self.adopt(&Charter {
-            stamp: Stamp { term, version: 0 },
+            stamp: CharterStamp { term, version: 0 },
             voters: charter.voters,
             ..Charter::default()
         })

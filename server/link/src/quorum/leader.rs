@@ -1,7 +1,7 @@
 //! The handlers of the [`Quorum`] that only a leader runs: its term, its voters and the count of their votes.
 
 use super::lease::Lease;
-use super::standing::Standing;
+use super::standing::VoterState;
 use super::state::{Quorum, QuorumError, stale, sync_logs};
 use super::steering::Steering;
 use super::tally::{Tally, VOTERS_MIN, Vote};
@@ -83,7 +83,7 @@ impl Quorum {
         Ok(())
     }
 
-    fn check_lead(&self, standing: &Standing, steering: &Steering) -> Result<(), QuorumError> {
+    fn check_lead(&self, standing: &VoterState, steering: &Steering) -> Result<(), QuorumError> {
         let term = steering.term();
         let voters = steering.voters();
         // A later candidate may have sealed this instance during its own candidacy.
@@ -160,7 +160,7 @@ impl Quorum {
         let Some((term, voters)) = led else {
             return Ok(());
         };
-        let is_due = |standing: &Standing| {
+        let is_due = |standing: &VoterState| {
             let is_longer = |it: &Voters| it.version == voters.version && !it.earlier.is_empty();
             standing.synced == term
                 && voters.earlier.is_empty()

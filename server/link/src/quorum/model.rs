@@ -1,6 +1,6 @@
 //! An exhaustive check of elections together with changes of the charter, with `stateright`.
 //!
-//! It runs the real [`Campaign`], [`Steering`] and [`Standing`]. The instance `a` leads, and the checker tries every order
+//! It runs the real [`Campaign`], [`Steering`] and [`VoterState`]. The instance `a` leads, and the checker tries every order
 //! of the [events](Event). One write stands for all: any leader may make it, at any moment after it is established.
 //!
 //! A lost volume, a crash and a partition are orders in which an instance takes no further part, or not yet. A candidacy
@@ -10,7 +10,7 @@
 //! `TANDEM_MODEL_DEPTH=1` adds an election to each scenario, and 2 also separates all messages.
 
 use super::campaign::Campaign;
-use super::standing::Standing;
+use super::standing::VoterState;
 use super::steering::Steering;
 use crate::Rule;
 use stateright::{Checker, HasDiscoveries, Model, Property};
@@ -70,7 +70,7 @@ struct Leader {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 struct Node {
-    standing: Standing,
+    standing: VoterState,
     has_write: bool,
     leader: Option<Leader>,
 }

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_proto::InstanceId;
-use tandem_proto::status::quorum::{Charter, ELECTORS_MIN, Stamp, Term, Voters};
+use tandem_proto::status::quorum::{Charter, CharterStamp, ELECTORS_MIN, Term, Voters};
 use tandem_store::checked_json;
 use tandem_store::disk::Disk;
 
@@ -17,7 +17,8 @@ use tandem_store::disk::Disk;
 ///
 /// `synced ≤ promised`, and neither decreases until the instance leaves quorum mode.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Standing {
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct VoterState {
     /// Latest term that the instance has promised.
     pub promised: Term,
     /// Instance id of the candidate or leader of `promised`.
@@ -47,9 +48,9 @@ pub struct Standing {
     pub charter: Option<Charter>,
 }
 
-impl Standing {
-    pub(super) fn stamp(&self) -> Stamp {
-        Stamp::of(self.charter.as_ref())
+impl VoterState {
+    pub(super) fn stamp(&self) -> CharterStamp {
+        CharterStamp::of(self.charter.as_ref())
     }
 
     /// Whether the instance would store this charter of its group.
@@ -125,7 +126,7 @@ impl Standing {
 pub struct StandingFile {
     disk: Arc<dyn Disk>,
     paths: [PathBuf; 2],
-    /// See [`Standing::files`].
+    /// See [`VoterState::files`].
     files: Option<String>,
 }
 
@@ -150,7 +151,7 @@ impl StandingFile {
     }
 
     /// Reads the first intact copy. Returns `None` if neither exists, and `InvalidData` if none is intact.
-    fn read(&self) -> io::Result<Option<Standing>> {
+    fn read(&self) -> io::Result<Option<VoterState>> {
         let [first, second] = self
             .paths
             .each_ref()
@@ -172,10 +173,10 @@ impl StandingFile {
 
     /// Replaces lost files with those of an instance that has never voted. The instance must have a new id by then.
     pub fn reset(&self) -> io::Result<()> {
-        self.store(&Standing::default())
+        self.store(&VoterState::default())
     }
 
-    pub(super) fn load(&self) -> io::Result<Standing> {
+    pub(super) fn load(&self) -> io::Result<VoterState> {
         let mut standing = self.read()?.unwrap_or_default();
         // A copy may be older than the last acknowledgement of this voter, and only the others could tell.
         let stored = standing.files.take();
@@ -184,7 +185,7 @@ impl StandingFile {
         Ok(standing)
     }
 
-    pub(super) fn store(&self, standing: &Standing) -> io::Result<()> {
+    pub(super) fn store(&self, standing: &VoterState) -> io::Result<()> {
         let bytes = checked_json::encode(&self.stamped(standing))?;
         self.paths
             .iter()
@@ -192,14 +193,14 @@ impl StandingFile {
     }
 
     /// Rewrites each copy that is missing, damaged or different from `standing`.
-    pub(super) fn mend(&self, standing: &Standing) -> io::Result<()> {
+    pub(super) fn mend(&self, standing: &VoterState) -> io::Result<()> {
         let standing = &self.stamped(standing);
         let mend = |path: &PathBuf| checked_json::mend(&*self.disk, path, standing).map(drop);
         self.paths.iter().try_for_each(mend)
     }
 
-    fn stamped(&self, standing: &Standing) -> Standing {
-        Standing {
+    fn stamped(&self, standing: &VoterState) -> VoterState {
+        VoterState {
             files: self.files.clone(),
             is_copy: false,
             ..standing.clone()

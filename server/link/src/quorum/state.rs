@@ -2,13 +2,15 @@
 
 use super::leadership::Leadership;
 use super::lease::Lease;
-use super::standing::{Standing, StandingFile};
+use super::standing::{StandingFile, VoterState};
 use crate::Rule;
 use crate::message::{Lead, Welcome};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use tandem_lock::{Mutex, RwLock, RwLockReadGuard, order};
-use tandem_proto::status::quorum::{Ballot, ElectionTiming, QuorumStatus, Stamp, Term, Voters};
+use tandem_proto::status::quorum::{
+    Ballot, CharterStamp, ElectionTiming, QuorumStatus, Term, Voters,
+};
 use tandem_proto::{Epoch, InstanceId};
 use tandem_store::{Lsn, Store};
 
@@ -41,7 +43,7 @@ pub enum QuorumError {
     TooFewVoters,
     /// The instance has another charter than the request expects.
     #[error("STALE the charter of this instance has the stamp {0}; read its status again")]
-    OtherCharter(Stamp),
+    OtherCharter(CharterStamp),
     /// The preferences do not allow elections.
     #[error("ERR elections need 3 to 64 different voters, no vacant seat, and a timeout above 0")]
     InvalidPreferences,
@@ -86,7 +88,7 @@ pub struct Quorum {
     pub(super) id: InstanceId,
     pub(super) boot_id: String,
     file: Option<StandingFile>,
-    pub(super) standing: Mutex<Standing, order::Innermost>,
+    pub(super) standing: Mutex<VoterState, order::Innermost>,
     /// Held while the file is written, so that `standing` stays readable.
     storing: Mutex<(), order::Standing>,
     /// Links of the group apply each message under the read lock, and a promise takes the write lock. So a ballot
@@ -173,7 +175,7 @@ impl Quorum {
     }
 
     /// Returns the stored state as of one moment.
-    pub fn standing(&self) -> Standing {
+    pub fn standing(&self) -> VoterState {
         self.standing.lock().clone()
     }
 
@@ -293,7 +295,7 @@ impl Quorum {
         let _storing = self.storing.lock();
         let standing = self.standing();
         match &self.file {
-            Some(file) if standing != Standing::default() => file.mend(&standing),
+            Some(file) if standing != VoterState::default() => file.mend(&standing),
             _ => Ok(()),
         }
     }
@@ -321,7 +323,7 @@ impl Quorum {
     /// Changes the standing. The change is stored before it is visible.
     pub(super) fn change(
         &self,
-        change: impl FnOnce(&mut Standing) -> Result<(), QuorumError>,
+        change: impl FnOnce(&mut VoterState) -> Result<(), QuorumError>,
     ) -> Result<(), QuorumError> {
         let _storing = self.storing.lock();
         let before = self.standing();
@@ -542,7 +544,7 @@ pub(super) fn sync_logs(store: &Store) -> io::Result<()> {
 
 /// An epoch has one candidate, so that two administrators cannot promote two primaries with it.
 fn check_candidate(
-    standing: &Standing,
+    standing: &VoterState,
     term: Term,
     candidate: &InstanceId,
 ) -> Result<(), QuorumError> {
@@ -553,7 +555,7 @@ fn check_candidate(
     Ok(())
 }
 
-pub(super) fn stale(standing: &Standing, asked: Term) -> QuorumError {
+pub(super) fn stale(standing: &VoterState, asked: Term) -> QuorumError {
     QuorumError::Stale {
         asked,
         promised: standing.promised,

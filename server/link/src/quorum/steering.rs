@@ -12,7 +12,7 @@ use crate::Rule;
 use std::collections::BTreeSet;
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{
-    Charter, ElectionMode, Mandate, Preferences, Seats, Stamp, Term, Voters, are_same_seats,
+    Charter, CharterStamp, ElectionMode, Mandate, Preferences, Seats, Term, Voters, are_same_seats,
     is_majority,
 };
 
@@ -51,7 +51,7 @@ impl Steering {
         if let Some(charter) = &mut charter {
             charter.leader.clone_from(&own_id);
             if omitted != Some(Rule::Restamp) {
-                charter.stamp = Stamp { term, version: 1 };
+                charter.stamp = CharterStamp { term, version: 1 };
             }
         }
         Self {
@@ -127,9 +127,9 @@ impl Steering {
     /// Notes the promise and the charter that an instance had at one moment.
     ///
     /// With a later promise it does not count, because its ballot may have shown the previous charter.
-    pub(super) fn note_stored(&mut self, id: &InstanceId, promised: Term, stamp: Stamp) {
+    pub(super) fn note_stored(&mut self, id: &InstanceId, promised: Term, stamp: CharterStamp) {
         let Some(charter) = &self.charter else {
-            self.has_seen_charter |= stamp != Stamp::default();
+            self.has_seen_charter |= stamp != CharterStamp::default();
             return;
         };
         if promised == self.term && stamp == charter.stamp && self.involved().any(|it| it == id) {
@@ -205,9 +205,9 @@ impl Steering {
             _ => self.after_appointed(),
         }?;
         next.leader.clone_from(&self.own_id);
-        next.stamp = Stamp {
+        next.stamp = CharterStamp {
             term: self.charter().map_or(self.term, |it| it.stamp.term),
-            version: Stamp::of(self.charter()).version + 1,
+            version: CharterStamp::of(self.charter()).version + 1,
         };
         Some(next)
     }
@@ -361,7 +361,7 @@ mod tests {
     fn step(leader: &mut Steering, alive: &str) -> Option<String> {
         let alive = voters(alive, 0);
         for id in &alive.current {
-            leader.note_stored(id, leader.term, Stamp::of(leader.charter()));
+            leader.note_stored(id, leader.term, CharterStamp::of(leader.charter()));
         }
         if leader.has_majorities(|id| alive.contains(id)) {
             leader.note_inherited();

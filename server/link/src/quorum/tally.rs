@@ -4,7 +4,7 @@ use super::steering::Steering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_proto::status::quorum::{
-    Charter, LeaderStatus, Preferences, Seats, Stamp, Term, Voters, majority_of,
+    Charter, CharterStamp, LeaderStatus, Preferences, Seats, Term, Voters, majority_of,
 };
 use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::{Database, Lsn, Store};
@@ -99,9 +99,9 @@ impl Tally {
     /// Makes a change that may affect the sets.
     pub(super) fn reseat(&mut self, store: &Store, change: impl FnOnce(&mut Steering)) {
         let voters = self.voters().clone();
-        let stamp = Stamp::of(self.steering.charter());
+        let stamp = CharterStamp::of(self.steering.charter());
         change(&mut self.steering);
-        if voters != *self.voters() || stamp != Stamp::of(self.steering.charter()) {
+        if voters != *self.voters() || stamp != CharterStamp::of(self.steering.charter()) {
             self.seat(store);
         }
     }
@@ -110,7 +110,7 @@ impl Tally {
         self.steering.prefer(preferences);
     }
 
-    pub(super) fn note_stored(&mut self, id: &InstanceId, promised: Term, stamp: Stamp) {
+    pub(super) fn note_stored(&mut self, id: &InstanceId, promised: Term, stamp: CharterStamp) {
         self.steering.note_stored(id, promised, stamp);
     }
 
@@ -170,7 +170,7 @@ impl Tally {
     /// Describes the leader. `stored` is the stamp of the charter that the status shows beside it.
     pub(super) fn status(
         &self,
-        stored: Stamp,
+        stored: CharterStamp,
         now_ms: u64,
         has_lost_majority: bool,
     ) -> LeaderStatus {
@@ -180,7 +180,7 @@ impl Tally {
             voters: self.voters().clone(),
             in_sync: in_sync.cloned().collect(),
             has_lost_majority,
-            is_settled: Stamp::of(self.steering.charter()) == stored
+            is_settled: CharterStamp::of(self.steering.charter()) == stored
                 && self.steering.is_settled()
                 && self.next_charter(now_ms).is_none(),
             pending: self.steering.pending().cloned().map(Box::new),

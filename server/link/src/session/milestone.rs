@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tandem_merge::VersionVector;
-use tandem_proto::status::quorum::{Stamp, Term};
+use tandem_proto::status::quorum::{CharterStamp, Term};
 use tandem_proto::{InstanceId, StoredDatabase};
 use tandem_store::Database;
 
@@ -36,7 +36,7 @@ pub(crate) struct Milestone {
     pub(crate) promised: Term,
     pub(crate) promised_to: InstanceId,
     pub(crate) synced: Term,
-    pub(crate) stamp: Stamp,
+    pub(crate) stamp: CharterStamp,
     pub(crate) extents: Vec<Extent>,
     /// Whether the records were synced. Otherwise they survive unless the voter knows that it is doubtful.
     pub(crate) is_durable: bool,
@@ -50,7 +50,7 @@ impl Milestone {
             promised: term,
             promised_to: leader,
             synced: term,
-            stamp: Stamp::default(),
+            stamp: CharterStamp::default(),
             extents,
             is_durable: false,
         }

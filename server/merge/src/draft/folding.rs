@@ -4,11 +4,11 @@
 //! other writers add patches. The owner may be idle, so another master can take the string over:
 //!
 //! ```text
-//! claimant   writes a claim ──┐                                ┌─▶ folds, which removes the claim
+//! new owner  writes takeover ─┐                                ┌─▶ folds, which removes the takeover
 //! others                      └─▶ stop folding, write a record ┘
 //! ```
 //!
-//! Those records follow all values that their writers have folded, so the claimant's value is concurrent with none.
+//! Those records follow all values that their writers have folded, so the new owner's value is concurrent with none.
 
 use crate::cell::{Cell, Sibling, rank};
 use crate::concurrency::Concurrency;
@@ -18,8 +18,8 @@ use crate::origin::{Dot, Heir, Origin, Origins};
 use crate::patch::{self, Patch};
 use crate::stamp::{Stamp, ms_of};
 
-/// Time after which a claim may be replaced, because its writer may be idle or its confirmation lost.
-const CLAIM_TIMEOUT_MS: u64 = 2_000;
+/// Time after which a takeover may be replaced, because its writer may be idle or its confirmation lost.
+const TAKEOVER_TIMEOUT_MS: u64 = 2_000;
 
 /// Number of times that the timeout doubles, so that slow writers and links finish a takeover, too.
 const DOUBLINGS_MAX: u64 = 10;
@@ -47,20 +47,20 @@ impl<'a> Patcher<'a> {
     }
 }
 
-/// The latest claim to a string.
+/// The latest takeover of a string.
 #[derive(Clone, Copy)]
-struct Claim {
+struct Takeover {
     dot: Dot,
     stamp: Stamp,
-    /// Number of earlier claims that have failed, up to [`DOUBLINGS_MAX`].
+    /// Number of earlier takeovers that have failed, up to [`DOUBLINGS_MAX`].
     failures: u64,
-    /// Whether there are concurrent claims.
+    /// Whether there are concurrent takeovers.
     is_contested: bool,
 }
 
-impl Claim {
+impl Takeover {
     fn of(object: &Object, origins: &Origins) -> Option<Self> {
-        let cell = object.cell(Kind::String, &patch::CLAIM, origins);
+        let cell = object.cell(Kind::String, &patch::TAKEOVER, origins);
         let latest = winner(&cell, origins)?;
         let Patch::Bits { bits, .. } = Patch::decode(latest.value)? else {
             return None;
@@ -76,7 +76,7 @@ impl Claim {
     fn may_be_replaced(self, patcher: Patcher<'_>, now: Stamp) -> bool {
         let age_ms = ms_of(now).saturating_sub(ms_of(self.stamp));
         (self.is_contested && patcher.has_written(self.dot))
-            || age_ms > CLAIM_TIMEOUT_MS << self.failures
+            || age_ms > TAKEOVER_TIMEOUT_MS << self.failures
     }
 }
 
@@ -97,7 +97,7 @@ pub(super) struct StoredString<'o> {
     /// The writer of the winning value.
     author: Option<Origin>,
     /// Always `None` for a sole master.
-    claim: Option<Claim>,
+    takeover: Option<Takeover>,
     /// The value, if there is one, and the patches. `None` without patches.
     table: Option<&'o Table>,
 }
@@ -122,7 +122,7 @@ impl<'o> StoredString<'o> {
                 stored.patch_bytes = stored.patch_bytes.saturating_sub(value.bytes());
             }
             if patcher.concurrency == Concurrency::Always {
-                stored.claim = Claim::of(object, origins);
+                stored.takeover = Takeover::of(object, origins);
             }
         }
         stored
@@ -142,24 +142,24 @@ impl<'o> StoredString<'o> {
 
     /// Whether the local origin can write the whole value without meeting another writer's fold.
     pub(super) fn may_fold(&self, patcher: Patcher<'_>) -> bool {
-        match self.claim {
-            Some(claim) => {
-                !claim.is_contested
-                    && patcher.has_written(claim.dot)
-                    && (patcher.is_confirmed)(claim.dot)
+        match self.takeover {
+            Some(takeover) => {
+                !takeover.is_contested
+                    && patcher.has_written(takeover.dot)
+                    && (patcher.is_confirmed)(takeover.dot)
             }
             None => !patcher.concurrency.is_possible() || self.is_owned_by(patcher),
         }
     }
 
-    /// Returns the patch with which the local origin claims the string, unless it has to wait.
-    pub(super) fn next_claim(&self, patcher: Patcher<'_>, now: Stamp) -> Option<Patch<'static>> {
+    /// Returns the patch with which the local origin asks to take over the string, unless it has to wait.
+    pub(super) fn next_takeover(&self, patcher: Patcher<'_>, now: Stamp) -> Option<Patch<'static>> {
         if patcher.concurrency != Concurrency::Always || patcher.heir().is_none() {
             return None;
         }
-        let failures = match self.claim {
+        let failures = match self.takeover {
             None => 0,
-            Some(claim) if claim.may_be_replaced(patcher, now) => claim.failures + 1,
+            Some(takeover) if takeover.may_be_replaced(patcher, now) => takeover.failures + 1,
             Some(_) => return None,
         };
         Some(Patch::Bits {

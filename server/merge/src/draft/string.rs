@@ -17,8 +17,8 @@ const SCANNED_PATCHES_MAX: usize = 1_024;
 /// Number of patches from which a writer without the right to fold names them by their place.
 const PLACED_PATCHES_MIN: usize = 1_024;
 
-/// A writer claims a string whose patches take more memory than both this and the string.
-const UNCLAIMED_BYTES_MAX: usize = 1 << 10;
+/// A writer takes over a string whose patches take more memory than both this and the string.
+const FOREIGN_BYTES_MAX: usize = 1 << 10;
 
 /// Any writer folds patches that take more memory than this, plus four times the length of the string.
 const PATCH_BYTES_MAX: usize = 64 << 20;
@@ -159,10 +159,10 @@ impl Pending<'_> {
         }
         let mut name = self.name_by_time(&stored, patcher);
         if !may_fold {
-            if patch_bytes > length.max(UNCLAIMED_BYTES_MAX)
-                && let Some(claim) = stored.next_claim(patcher, self.now)
+            if patch_bytes > length.max(FOREIGN_BYTES_MAX)
+                && let Some(takeover) = stored.next_takeover(patcher, self.now)
             {
-                self.insert_patch(patch::CLAIM, claim.encode());
+                self.insert_patch(patch::TAKEOVER, takeover.encode());
             }
             if stored.patch_count + self.patches.len() >= PLACED_PATCHES_MIN {
                 name = self

@@ -11,7 +11,7 @@ use tandem_proto::admin::QuorumCommand;
 use tandem_proto::status::quorum::Authority;
 use tandem_replication::Links;
 use tandem_replication::quorum::charter::steer;
-use tandem_replication::quorum::listed::{Initiative, Promoted, Roll};
+use tandem_replication::quorum::listed::{Attendance, Initiative, Promoted};
 use tandem_replication::quorum::obstacle::WAIVED_WRITES;
 use tandem_replication::quorum::promotion::{PromotionError, cast_ballot, promote};
 use tokio::task::block_in_place;
@@ -126,7 +126,7 @@ pub(super) fn promote_listed(
         let outcome = if is_done {
             Ok(Promoted::default())
         } else {
-            let roll = Roll::call(&links).await;
+            let roll = Attendance::call(&links).await;
             let epoch = roll.next_epoch().max(epoch.unwrap_or(Epoch::NONE));
             roll.promote(&server.as_node(), &links, &turn, epoch, initiative)
                 .await

@@ -3,7 +3,7 @@
 use super::compile::{add, interpreter};
 use super::context::Context;
 use super::data::note;
-use crate::moves::sharing::store_edits;
+use crate::sharing::store_edits;
 use crate::state::scripts::KnownScript;
 use crate::state::server::Server;
 use crate::state::sharing::{Applied, Edit};

@@ -2,7 +2,8 @@
 
 use super::flow::{Flow, Successor};
 use super::pubsub::publish_in_group;
-use crate::moves::{self, announce, leave, sharing};
+use crate::moves::{self, announce, leave};
+use crate::sharing;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use anyhow::{Result, bail, ensure};

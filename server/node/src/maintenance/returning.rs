@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tandem_instance::Instance;
 use tandem_instance::freshness::Service;
 use tandem_instance::identity::Filling;
-use tandem_link::freshness::{CURRENT_MS, Evidence, Need, Standing, Wait};
+use tandem_link::freshness::{CURRENT_MS, Evidence, Need, SiteState, Wait};
 use tandem_proto::status::LinkKind;
 use tandem_proto::{Epoch, StoredDatabase};
 use tandem_replication::state::upstream::Upstream;
@@ -72,7 +72,7 @@ impl Returning {
         let freshness = &instance.freshness;
         let evidence = self.evidence();
         let wait = freshness.review(&evidence);
-        if freshness.standing() == Standing::Serving
+        if freshness.standing() == SiteState::Serving
             && let Err(error) = instance.update(|meta| meta.filling = Filling::Over)
         {
             tracing::warn!(%error, "failed to store that this instance has served");

@@ -2,7 +2,7 @@
 
 use super::leave::new_pipe;
 use super::room;
-use super::sharing::{self, REPLY_BYTES_MAX};
+use crate::sharing::{self, REPLY_BYTES_MAX};
 use crate::state::server::Server;
 use anyhow::{Context as _, Result};
 use std::sync::{Arc, OnceLock};

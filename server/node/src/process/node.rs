@@ -1,7 +1,7 @@
 //! The server as replication sees it.
 
-use crate::moves::sharing;
 use crate::report::status::status;
+use crate::sharing;
 use crate::state::pause::Paused;
 use crate::state::pause_guard::PauseGuard;
 use crate::state::server::Server;

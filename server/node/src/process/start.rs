@@ -73,11 +73,11 @@ pub struct Running {
     keeping: [JoinHandle<()>; 6],
     unloading: JoinHandle<()>,
     http_server: Option<HttpServer>,
-    _claim: Claim,
+    _occupancy: Occupancy,
 }
 
 /// The lock and files that mark a data directory as in use. The lock is released last.
-struct Claim {
+struct Occupancy {
     _pid_file: Option<PidFile>,
     _lock: std::fs::File,
 }
@@ -116,7 +116,7 @@ impl Running {
         let directory = config.dir.clone();
         create_directory(&directory)?;
         let lock = lock_directory(&directory, LOCK_TIMEOUT)?;
-        let claim = Claim {
+        let occupancy = Occupancy {
             _pid_file: config.pidfile.as_deref().and_then(PidFile::create),
             _lock: lock,
         };
@@ -134,7 +134,7 @@ impl Running {
         let instance = Instance::new(store, config, machine, &directory)?;
         instance.reserve.get_or_init(|| reserve);
         instance.note_lost(&found.lost, found.repair)?;
-        serve(runtime, &instance, claim, http_server)
+        serve(runtime, &instance, occupancy, http_server)
     }
 
     pub fn server(&self) -> &Arc<Server> {
@@ -315,7 +315,7 @@ fn start_links(
     let links = Links::start_with(shared, addresses)?;
     server.set_links(Arc::clone(&links));
     crate::moves::start(server, &links.shared);
-    server.spawn(crate::moves::clusters::run(Arc::clone(server)));
+    server.spawn(crate::sharing::clusters::run(Arc::clone(server)));
     server.spawn(quorum::rest::run(server.as_node()));
     server.spawn(quorum::resume::run(server.as_node(), Arc::clone(&links)));
     server.spawn(quorum::membership::run(
@@ -336,7 +336,7 @@ fn start_watching(server: &Arc<Server>) {
 fn serve(
     runtime: Executor,
     instance: &Arc<Instance>,
-    claim: Claim,
+    occupancy: Occupancy,
     http_server: Option<HttpServer>,
 ) -> anyhow::Result<Running> {
     let frontend = Arc::<Frontend>::default();
@@ -426,7 +426,7 @@ fn serve(
         keeping,
         unloading,
         http_server,
-        _claim: claim,
+        _occupancy: occupancy,
     })
 }
 

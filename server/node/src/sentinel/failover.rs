@@ -6,7 +6,7 @@ use std::time::Duration;
 use tandem_acl::User;
 use tandem_instance::caller::Caller;
 use tandem_proto::command::{CommandId, Named};
-use tandem_replication::quorum::listed::Roll;
+use tandem_replication::quorum::listed::Attendance;
 
 /// The command for the primary. The timeout ends its pause of writes if no replica catches up.
 const COMMAND: [&[u8]; 3] = [b"FAILOVER", b"TIMEOUT", b"5000"];
@@ -25,7 +25,7 @@ pub(super) async fn begin(server: &Server, view: &View) -> Result<(), String> {
         return Err("NOGOODSLAVE No suitable replica to promote".to_owned());
     }
     let links = server.links().expect("the port opens after the links");
-    let roll = Roll::call(links).await;
+    let roll = Attendance::call(links).await;
     let master = view.master.as_ref();
     let Some(address) = master.and_then(|it| roll.address_of(&it.instance_id)) else {
         let text = "MASTERDOWN this instance reaches no master; send REPLICAOF NO ONE to a replica";

@@ -10,7 +10,7 @@ use crate::ids::{Epoch, InstanceId, ServerId, ShardId, StoredDatabase};
 use crate::secret::Secret;
 use crate::shards::{Announcement, Assignment, Directory, Move};
 use crate::status::Route;
-use crate::status::quorum::{Preferences, Stamp, Term, Voters};
+use crate::status::quorum::{CharterStamp, Preferences, Term, Voters};
 
 /// A subcommand of `TANDEM`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -202,7 +202,7 @@ pub enum QuorumCommand {
     /// which are given as JSON. It refuses unless its charter has the stamp `seen`, written as `epoch.round.version`.
     Prefer {
         epoch: Epoch,
-        seen: Stamp,
+        seen: CharterStamp,
         preferences: Preferences,
     },
 }

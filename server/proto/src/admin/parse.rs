@@ -13,7 +13,7 @@ use crate::number::parse_i64;
 use crate::refusal::Refusal;
 use crate::secret::Secret;
 use crate::shards::Move;
-use crate::status::quorum::{Stamp, Term, Voters};
+use crate::status::quorum::{CharterStamp, Term, Voters};
 use crate::status::{DIGEST_SLICES, Route, SERVER_ID_MAX, SYSTEM_DATABASE};
 
 /// Properties of the receiving instance that some arguments are checked against.
@@ -292,14 +292,14 @@ fn quorum(args: &[&[u8]]) -> Option<QuorumCommand> {
     })
 }
 
-fn stamp(text: &[u8]) -> Option<Stamp> {
+fn stamp(text: &[u8]) -> Option<CharterStamp> {
     let mut parts = text.splitn(3, |byte| *byte == b'.');
     let term = Term {
         epoch: integer(parts.next()?).map(Epoch)?,
         round: integer(parts.next()?)?,
     };
     let version = integer(parts.next()?)?;
-    Some(Stamp { term, version })
+    Some(CharterStamp { term, version })
 }
 
 fn voters(version: &[u8], sets: &[u8]) -> Option<Voters> {

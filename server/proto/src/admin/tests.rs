@@ -8,7 +8,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::ids::{Epoch, ServerId, StoredDatabase};
 use crate::status::Route;
-use crate::status::quorum::{Preferences, Stamp, Term, Voters};
+use crate::status::quorum::{CharterStamp, Preferences, Term, Voters};
 use crate::{Address, Secret};
 
 const PREFER: &str = concat!(
@@ -61,7 +61,7 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         Quorum(QuorumCommand::Lead { epoch: Epoch(7), voters: voters(), timeout, first, from, is_forced })
     };
     let term = Term { epoch: Epoch(7), round: 1 };
-    let seen = Stamp { term, version: 3 };
+    let seen = CharterStamp { term, version: 3 };
     let size = |cancelled| {
         let id = crate::shards::Move { cluster: "c".into(), partition: StoredDatabase(1), number: 2, cancelled };
         AdminCommand::Shards(ShardsCommand::Size(id))

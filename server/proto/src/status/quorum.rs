@@ -8,7 +8,7 @@ mod voters;
 
 pub use ballot::Ballot;
 pub use charter::{
-    Charter, ELECTORS_MAX, ELECTORS_MIN, ElectionMode, ElectionTiming, Preferences, Stamp,
+    Charter, CharterStamp, ELECTORS_MAX, ELECTORS_MIN, ElectionMode, ElectionTiming, Preferences,
 };
 pub use mandate::{Authority, Mandate};
 pub use report::{ELECTIONS_MAX, Election, ElectionCause, LeaderStatus, QuorumStatus};

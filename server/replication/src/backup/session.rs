@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use std::sync::Arc;
 use tandem_instance::Instance;
-use tandem_link::backup::{Digest, Digesting, Export, Mark, Restore, Restored};
+use tandem_link::backup::{Digest, Digesting, Export, LogEnd, Restore, Restored};
 use tandem_proto::StoredDatabase;
 use tandem_proto::shards::NOT_SERVED;
 use tandem_store::{Database, Lsn, Place};
@@ -80,7 +80,7 @@ pub enum Transfer {
     /// The database, its backup, and frames that the client has not read yet.
     Backup(Served, Box<Export>, Bytes),
     /// The moment of the backup that has just ended.
-    Saved(Served, Mark),
+    Saved(Served, LogEnd),
     Digest(Served, Box<Digesting>),
     Restore(Served, Box<Restore>),
     Archive(Box<Reading>),
@@ -150,7 +150,10 @@ impl Transfer {
             ),
             _ => {
                 let (stay, database) = (Served::of(instance, number)?, database(instance, number)?);
-                (stay, Digesting::begin(database, Mark::of(database))?.into())
+                (
+                    stay,
+                    Digesting::begin(database, LogEnd::of(database))?.into(),
+                )
             }
         };
         let piece = digesting.step(instance.clock.now())?;

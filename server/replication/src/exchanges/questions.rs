@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_link::Message;
-use tandem_link::freshness::{CURRENT_MS, QUESTION_PERIOD_MS, Report, Standing};
+use tandem_link::freshness::{CURRENT_MS, QUESTION_PERIOD_MS, Report, SiteState};
 use tandem_link::message::FRESHNESS_WANTED;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
@@ -41,8 +41,8 @@ pub(crate) async fn ask(
         .encode(&mut frames);
         drop(outgoing.send(frames));
         let period_ms = match standing {
-            Standing::Serving => QUESTION_PERIOD_MS,
-            Standing::Returning { .. } => RETURNING_PERIOD_MS,
+            SiteState::Serving => QUESTION_PERIOD_MS,
+            SiteState::Returning { .. } => RETURNING_PERIOD_MS,
         };
         sleep(Duration::from_millis(period_ms)).await;
     }

@@ -9,7 +9,7 @@ use tandem_proto::status::LinkKind;
 /// Requests a full resync of each lost database. The others keep the writes that only this instance has.
 pub(crate) fn request(lost: &BTreeSet<StoredDatabase>, hello: &mut Hello) {
     let mode = match hello.kind {
-        LinkKind::Replica => FullMode::Replace,
+        LinkKind::Replica => FullMode::Rescue,
         LinkKind::Peer => FullMode::Merge,
         LinkKind::Handover => return,
     };

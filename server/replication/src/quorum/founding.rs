@@ -1,7 +1,7 @@
 //! Chooses the leader of a group with `sync-voters` that has no charter, and so cannot elect: a new group, one whose
 //! first start was interrupted, or two voters. Each instance decides for itself, from the same answers.
 
-use super::listed::{NOT_LISTED, Roll, has_data, has_voted, promised, synced};
+use super::listed::{Attendance, NOT_LISTED, has_data, has_voted, promised, synced};
 use std::cmp::Reverse;
 use tandem_instance::identity::Target;
 use tandem_proto::status::quorum::{QuorumStatus, Term, majority_of};
@@ -11,7 +11,7 @@ use tandem_proto::{Epoch, InstanceId};
 type Answer<'r> = (&'r Target, &'r InstanceStatus);
 
 /// Checks whether the instance with this id should stand. Otherwise returns what it waits for.
-pub(super) fn check_founder(roll: &Roll, own_id: &InstanceId) -> Result<(), String> {
+pub(super) fn check_founder(roll: &Attendance, own_id: &InstanceId) -> Result<(), String> {
     if roll.address_of(own_id).is_none() {
         return Err(NOT_LISTED.to_owned());
     }
@@ -60,7 +60,7 @@ pub(super) fn check_founder(roll: &Roll, own_id: &InstanceId) -> Result<(), Stri
 }
 
 /// Checks that any two instances can be in one group.
-fn check_pairs(roll: &Roll) -> Result<(), String> {
+fn check_pairs(roll: &Attendance) -> Result<(), String> {
     let answers: Vec<Answer<'_>> = roll.answers().collect();
     let is_first = !answers.iter().any(|(_, it)| has_voted(it));
     for (at, (first, one)) in answers.iter().enumerate() {

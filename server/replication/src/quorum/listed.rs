@@ -1,6 +1,6 @@
 //! Quorum mode without an operator, where `sync-voters` lists the addresses of the group.
 //!
-//! A [`Roll`] finds the data directory behind each address. Under a binding charter, that only informs the preferences.
+//! A [`Attendance`] finds the data directory behind each address. Under a binding charter, that only informs the preferences.
 //! Two voters have none, so the roll also names their voters. An instance that has never voted may
 //! have lost its disk, and with it a promise. It becomes a voter only when a majority of the listed instances confirms
 //! that no later leader exists.
@@ -52,7 +52,7 @@ pub struct Promoted {
 
 /// The addresses in `sync-voters`, in order, each with the status of its instance if that has answered.
 #[derive(Debug, Default)]
-pub struct Roll(Vec<(Target, Option<InstanceStatus>)>);
+pub struct Attendance(Vec<(Target, Option<InstanceStatus>)>);
 
 pub(super) fn synced(status: &InstanceStatus) -> Term {
     status.ballot().synced
@@ -81,7 +81,7 @@ fn accepts_calls(status: &InstanceStatus, cluster_id: &str) -> bool {
     has_voted(status) && status.cluster_id == cluster_id
 }
 
-impl Roll {
+impl Attendance {
     /// Asks all listed instances, including this one. The copy of a voter that is known at another address counts as
     /// silent.
     pub async fn call(links: &Links) -> Self {

@@ -2,7 +2,7 @@
 //! `sync-voters`, `election-timeout` and each voter's `replica-priority`.
 
 use super::charter::steer;
-use super::listed::Roll;
+use super::listed::Attendance;
 use super::request::{Request, ask_all};
 use crate::links::Links;
 use crate::node::Node;
@@ -15,7 +15,7 @@ use tandem_instance::base::machine::uptime_ms;
 use tandem_link::quorum::QuorumError;
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{
-    Charter, ELECTORS_MIN, ElectionMode, Preferences, Seats, Stamp, Term,
+    Charter, CharterStamp, ELECTORS_MIN, ElectionMode, Preferences, Seats, Term,
 };
 use tokio::task::block_in_place;
 use tokio::time::timeout;
@@ -31,7 +31,7 @@ const HURRY_MS: u64 = 5_000;
 #[derive(Debug, Default)]
 struct Census {
     term: Term,
-    roll: Roll,
+    roll: Attendance,
     /// The priorities of the voters that have answered the last call.
     priorities: BTreeMap<InstanceId, u32>,
     asked_at_ms: u64,
@@ -81,7 +81,7 @@ impl Census {
         let is_amiss = !are_in_sync || lacks_priorities || !self.roll.shows(current);
         let is_due = self.begin_round(is_amiss, uptime_ms());
         if is_amiss && is_due {
-            self.roll = Roll::call(links).await;
+            self.roll = Attendance::call(links).await;
             if !instance.quorum.is_bound() {
                 self.roll.seat_newcomers(node, self.term, &leader.voters)?;
             }
@@ -166,9 +166,10 @@ impl Census {
             return;
         }
         // The charter or the term may have changed meanwhile. The next round tries again.
-        if let Err(error) = instance
-            .quorum
-            .prefer(self.term.epoch, Stamp::of(charter), wanted)
+        if let Err(error) =
+            instance
+                .quorum
+                .prefer(self.term.epoch, CharterStamp::of(charter), wanted)
         {
             tracing::debug!(%error, "preferences refused");
         }

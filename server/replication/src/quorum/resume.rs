@@ -2,7 +2,7 @@
 //! binding charter, the elector does the latter.
 
 use super::founding::check_founder;
-use super::listed::{Initiative, Roll};
+use super::listed::{Attendance, Initiative};
 use super::promotion::{COLLECT_TIMEOUT, PromotionError, Voter, promote};
 use crate::links::Links;
 use crate::node::Node;
@@ -76,7 +76,7 @@ async fn review(
     };
 
     let meta = instance.meta();
-    let roll = Roll::call(links).await;
+    let roll = Attendance::call(links).await;
     let has_promised = instance.quorum.has_promised();
     let is_superseded =
         roll.synced() > Term::default() || roll.has_epoch_above(&meta.cluster_id, meta.epoch);
@@ -126,7 +126,7 @@ async fn resume(node: &Arc<dyn Node>, links: &Arc<Links>) -> Result<(), Promotio
     let outcome = match instance.role.resumption(instance, false) {
         Resumption::Stay | Resumption::Found => return Ok(()),
         Resumption::Stand { epoch, .. } if instance.has_listed_voters() => {
-            let roll = Roll::call(links).await;
+            let roll = Attendance::call(links).await;
             if roll.synced().epoch > epoch {
                 return give_up(&**node);
             }

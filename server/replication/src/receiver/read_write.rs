@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_instance::base::memory;
-use tandem_link::freshness::Standing;
+use tandem_link::freshness::SiteState;
 use tandem_link::message::{FRAME_BYTES_MAX, Lane, RECEIVING, STANDING, SYNC_WANTED};
 use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::{Message, Throttle, receiver};
@@ -122,7 +122,7 @@ async fn read(
                     clock_ms,
                 } = message
                 {
-                    upstream.answers.lock().standing = Some(Standing::decode(clock_ms));
+                    upstream.answers.lock().standing = Some(SiteState::decode(clock_ms));
                     continue;
                 }
                 // A request to sync has to wait for the records before it.

@@ -4,7 +4,7 @@ use crate::exchanges::overruled;
 use crate::state::downstream::Downstream;
 use crate::state::shared::Shared;
 use crate::transport::wire::WireError;
-use tandem_link::freshness::Standing;
+use tandem_link::freshness::SiteState;
 use tandem_link::message::{CONFLICTS_WANTED, FRESHNESS_WANTED, STANDING};
 use tandem_link::source::MessageOutcome;
 use tandem_link::{Message, Now};
@@ -48,7 +48,7 @@ pub(crate) fn hear(
             asked_ms: STANDING,
             clock_ms,
         } if downstream.receiver.kind == LinkKind::Replica
-            && Standing::decode(clock_ms) == Standing::Serving =>
+            && SiteState::decode(clock_ms) == SiteState::Serving =>
         {
             shared.instance.freshness.note_serving_replica();
         }

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_instance::Instance;
 use tandem_instance::base::machine::now;
-use tandem_link::freshness::{Report, Scope, Sending, Standing};
+use tandem_link::freshness::{Report, Scope, Sending, SiteState};
 use tandem_link::message::STANDING;
 use tandem_link::{Hello, Message, SourceSession};
 use tandem_lock::Mutex;
@@ -24,7 +24,7 @@ struct Waiting {
 
 #[derive(Debug, Default)]
 struct Answers {
-    standing: Option<Standing>,
+    standing: Option<SiteState>,
     waiting: VecDeque<Waiting>,
 }
 
@@ -61,7 +61,7 @@ impl Reports {
             .freshness
             .with_table(|it| it.report(self.scope, own, now()));
         report.asked_ms = asked_ms;
-        report.is_serving = standing == Standing::Serving;
+        report.is_serving = standing == SiteState::Serving;
         // Read after the report, so that they include all that it speaks of.
         let databases = instance.store.opened();
         let ends = databases
@@ -87,7 +87,7 @@ impl Reports {
         let mut answers = self.answers.lock();
         if let Some(standing) = answers.standing.take() {
             // A receiver that can never catch up must not wait for that.
-            let idle = Standing::Returning { busy_age_ms: None };
+            let idle = SiteState::Returning { busy_age_ms: None };
             encode_standing(if session.is_whole() { standing } else { idle }, out);
         }
         let is_due = |next: &mut Waiting| {
@@ -104,7 +104,7 @@ impl Reports {
     }
 }
 
-pub(crate) fn encode_standing(standing: Standing, out: &mut Vec<u8>) {
+pub(crate) fn encode_standing(standing: SiteState, out: &mut Vec<u8>) {
     Message::Pong {
         clock_ms: standing.encode(),
         asked_ms: STANDING,

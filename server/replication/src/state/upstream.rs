@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_instance::base::machine::uptime_ms;
 use tandem_instance::identity::Target;
-use tandem_link::freshness::{CURRENT_MS, Scope, Source, Standing};
+use tandem_link::freshness::{CURRENT_MS, Scope, SiteState, Source};
 use tandem_link::receiver::{Delay, Reason};
 use tandem_link::{FullMode, Welcome};
 use tandem_lock::{Mutex, order};
@@ -63,7 +63,7 @@ pub(crate) struct LinkCounts {
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Answers {
     /// `None` until it has answered on this connection.
-    pub(crate) standing: Option<Standing>,
+    pub(crate) standing: Option<SiteState>,
     /// Time up to which all that it had is applied.
     pub(crate) held_ms: Option<u64>,
     /// The latest such time at which it was serving.

@@ -5,7 +5,7 @@ use tandem_link::FullMode;
 use tandem_link::election::Notice;
 use tandem_link::neighbours::Card;
 use tandem_proto::shards::{Assignment, ShardStatus};
-use tandem_proto::status::quorum::{Ballot, Preferences, Stamp, Term, Voters};
+use tandem_proto::status::quorum::{Ballot, CharterStamp, Preferences, Term, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Epoch, InstanceId, ServerId};
 
@@ -34,7 +34,7 @@ pub(crate) enum Command {
     /// Changes the voters of the leader of this epoch.
     Voters(Epoch, Voters),
     /// Gives preferences to the leader of this epoch, if its charter has this stamp.
-    Prefer(Epoch, Stamp, Preferences),
+    Prefer(Epoch, CharterStamp, Preferences),
     /// Begins a call on the link port. If `to` is set, any other instance refuses it.
     Greet {
         to: Option<InstanceId>,

@@ -199,7 +199,7 @@ fn a_primary_neither_settles_nor_closes_an_origin_while_it_refuses_a_replica_tha
     world.write(B, "SET session 1 PX 60000");
     world.jam(Channel::Links, B, A, EVER);
     world.attach(A, B, 2);
-    let mode = FullMode::Replace;
+    let mode = FullMode::Rescue;
     world.order(A, &Command::Resync { source: B, mode });
     world.reach("the replica is linked, and refused", |it| {
         let mut links = it.links.iter();

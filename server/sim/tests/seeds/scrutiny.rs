@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::world::World;
 use std::collections::BTreeMap;
 use tandem_link::quorum::LEASE_MS;
-use tandem_proto::status::quorum::{Charter, ElectionMode, Stamp, Term};
+use tandem_proto::status::quorum::{Charter, CharterStamp, ElectionMode, Term};
 use tandem_proto::{Epoch, InstanceId};
 
 /// Time after which no notice from before a vote counts in a pre-vote.
@@ -36,7 +36,7 @@ pub(crate) struct Scrutiny {
     /// The latest charter that any instance has stored.
     pub(crate) charter: Charter,
     /// The latest charter that a leader has reported as settled.
-    settled: Stamp,
+    settled: CharterStamp,
     /// The term for which each instance has been voting without a gap, and since when.
     support: BTreeMap<InstanceId, (Term, u64)>,
     /// The term of a healthy leader, and the instance that has stood against it.

@@ -14,7 +14,7 @@ use tandem_merge::codec::DecodeError;
 use tandem_merge::effect::{has_copies, is_flush};
 use tandem_merge::history::Admission;
 use tandem_merge::overruled::Found;
-use tandem_merge::patch::is_claim;
+use tandem_merge::patch::is_takeover;
 use tandem_merge::{
     Context, Dot, Effect, EffectReader, History, Origin, OriginIndex, RecordHeader, Row,
     VersionVector,
@@ -235,7 +235,7 @@ impl Database {
         if awaited.has_watermarks {
             self.owes_heartbeat.store(true, Ordering::Release);
         }
-        if awaited.has_claim {
+        if awaited.has_takeover {
             self.owes_confirmation.store(true, Ordering::Release);
         }
     }
@@ -256,14 +256,14 @@ pub(crate) fn is_at_writer_state(history: &History, header: &RecordHeader) -> bo
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Awaited {
     has_watermarks: bool,
-    has_claim: bool,
+    has_takeover: bool,
 }
 
 impl Awaited {
     /// Adds the reasons in an effect. Fails if its watermarks are invalid.
     #[inline]
     pub(super) fn add(&mut self, effect: &Effect<'_>) -> Result<(), DecodeError> {
-        self.has_claim |= is_claim(effect);
+        self.has_takeover |= is_takeover(effect);
         self.has_watermarks |= !effect.watermarks().is_empty();
         effect.watermarks().for_each(|_, _, _| {})
     }
@@ -271,7 +271,7 @@ impl Awaited {
     pub(super) fn join(self, other: Self) -> Self {
         Self {
             has_watermarks: self.has_watermarks || other.has_watermarks,
-            has_claim: self.has_claim || other.has_claim,
+            has_takeover: self.has_takeover || other.has_takeover,
         }
     }
 }

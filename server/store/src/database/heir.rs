@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use tandem_merge::origin::Heir;
 
 impl Database {
-    /// Whether a record has claimed a string since the last call. Its writer waits for a local record.
+    /// Whether a record has asked to take over a string since the last call. Its writer waits for a local record.
     pub fn take_owed_confirmation(&self) -> bool {
         self.owes_confirmation.swap(false, Ordering::AcqRel)
     }

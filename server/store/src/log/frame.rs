@@ -24,7 +24,7 @@ pub struct LogOptions {
 pub struct Frame {
     pending: Vec<u8>,
     /// The segments that begin in `pending`.
-    rolls: Vec<Roll>,
+    rolls: Vec<SegmentStart>,
     segment: u64,
     base: Lsn,
     offset: u64,
@@ -37,7 +37,7 @@ pub struct Frame {
 
 /// The start of a new segment within bytes that are not written yet.
 #[derive(Debug)]
-pub(super) struct Roll {
+pub(super) struct SegmentStart {
     /// Number of those bytes that belong to earlier segments.
     pub(super) at: usize,
     pub(super) segment: SegmentInfo,
@@ -47,7 +47,7 @@ pub(super) struct Roll {
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
-    pub(super) rolls: Vec<Roll>,
+    pub(super) rolls: Vec<SegmentStart>,
     pub(super) end: Lsn,
 }
 
@@ -127,7 +127,7 @@ impl Frame {
             origins: origins.clone(),
             vv: vv.clone(),
         };
-        self.rolls.push(Roll {
+        self.rolls.push(SegmentStart {
             at: self.pending.len(),
             segment: head.info(),
         });

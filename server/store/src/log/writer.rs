@@ -10,7 +10,7 @@
 mod files;
 
 use super::buffers;
-use super::frame::{Batch, Roll, Tail};
+use super::frame::{Batch, SegmentStart, Tail};
 use super::recent::Recent;
 use super::recover::Recovered;
 use super::segment::{SegmentInfo, path_of};
@@ -335,7 +335,7 @@ impl Log {
             if !waits {
                 self.sync_file(&*writer.file).map_err(io::Error::other)?;
             }
-            let Some(Roll { segment: info, .. }) = writer.batch.rolls.first() else {
+            let Some(SegmentStart { segment: info, .. }) = writer.batch.rolls.first() else {
                 break;
             };
             assert_eq!(

@@ -7,8 +7,8 @@ use tandem_merge::{Dot, History, RecordHeader, Stamp, VersionVector};
 
 use super::Mode;
 use super::bookmark::Bookmark;
-use super::claim::Claim;
 use super::compare::Comparison;
+use super::guard::ResyncGuard;
 use super::merge::Merge;
 use super::rebuild::Rebuild;
 use super::source::Chunk;
@@ -38,7 +38,7 @@ pub struct FullResync {
     scanned: VersionVector,
     map: Arc<OriginMap>,
     /// Must be dropped after the target.
-    _claim: Claim,
+    _guard: ResyncGuard,
 }
 
 impl std::fmt::Debug for FullResync {
@@ -116,7 +116,7 @@ impl FullResync {
             Mode::Merge if needs_refill(database, theirs) => Mode::Refill,
             mode => mode,
         };
-        let claim = Claim::take(database)?;
+        let guard = ResyncGuard::take(database)?;
         let adopted = adopt(database, mode, theirs, map)?;
         let bookmark = Bookmark::new(map.vector(theirs.vv.rows())?);
         let target = if mode == Mode::Merge {
@@ -134,7 +134,7 @@ impl FullResync {
             chunk_bytes: 0,
             scanned: VersionVector::new(),
             map: Arc::new(map.clone()),
-            _claim: claim,
+            _guard: guard,
         })
     }
 

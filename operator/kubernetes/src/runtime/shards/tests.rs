@@ -3,7 +3,7 @@
 use futures::future::pending;
 use kube::client::Body;
 use tandem_api::{ShardedCluster, SingleMaster};
-use tandem_operator_core::mandate::{Deposed, Mandate};
+use tandem_operator_core::leadership::{Deposed, Leadership};
 use tandem_operator_core::runtime::Runtime as _;
 use tower::BoxError;
 
@@ -23,12 +23,12 @@ fn open_cluster() -> Cluster {
 }
 
 #[tokio::test]
-async fn the_runtimes_of_a_cluster_and_of_its_shard_follow_the_mandate() {
+async fn the_runtimes_of_a_cluster_and_of_its_shard_follow_the_leadership() {
     let silent = tower::service_fn(|_: hyper::Request<Body>| {
         pending::<Result<hyper::Response<Body>, BoxError>>()
     });
-    let mandate = Mandate::default();
-    let world = World::with_mandate(kube::Client::new(silent, "ns"), mandate.clone());
+    let leadership = Leadership::default();
+    let world = World::with_leadership(kube::Client::new(silent, "ns"), leadership.clone());
     let cluster = Arc::new(open_cluster());
     let of_cluster = KubernetesShards::new(
         Arc::clone(&world),
@@ -46,8 +46,8 @@ async fn the_runtimes_of_a_cluster_and_of_its_shard_follow_the_mandate() {
         of_shard.access(),
     ];
 
-    mandate.end();
+    leadership.end();
     for access in accesses {
-        assert_eq!(access.mandate.confirm().await, Err(Deposed));
+        assert_eq!(access.leadership.confirm().await, Err(Deposed));
     }
 }

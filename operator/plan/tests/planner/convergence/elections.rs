@@ -5,8 +5,8 @@ use tandem_api::InstanceName;
 use tandem_plan::Step;
 use tandem_proto::status::Role;
 use tandem_proto::status::quorum::{
-    Authority, Ballot, Charter, ELECTIONS_MAX, Election, ElectionCause, LeaderStatus, Mandate,
-    QuorumStatus, Stamp, Term, Voters, are_same_seats, is_majority,
+    Authority, Ballot, Charter, CharterStamp, ELECTIONS_MAX, Election, ElectionCause, LeaderStatus,
+    Mandate, QuorumStatus, Term, Voters, are_same_seats, is_majority,
 };
 use tandem_proto::{Epoch, InstanceId};
 
@@ -76,7 +76,7 @@ impl World {
             } => {
                 let own = self.voter(name);
                 match &mut own.leader {
-                    Some(leader) if Stamp::of(own.charter.as_deref()) == *seen => {
+                    Some(leader) if CharterStamp::of(own.charter.as_deref()) == *seen => {
                         leader.pending = Some(Box::new(preferences.clone()));
                         true
                     }
@@ -236,7 +236,7 @@ impl World {
         own.synced = term;
         own.charter = mandate.charter;
         if let Some(charter) = &mut own.charter {
-            charter.stamp = Stamp { term, version: 0 };
+            charter.stamp = CharterStamp { term, version: 0 };
             charter.leader = id(name);
         }
         own.leader = Some(LeaderStatus {
@@ -261,9 +261,9 @@ fn steer(own: &mut QuorumStatus, leader: &mut LeaderStatus) {
         leader.voters.current.clone_from(&wanted.voters);
     }
     let mut next = Charter {
-        stamp: Stamp {
+        stamp: CharterStamp {
             term: own.promised,
-            ..Stamp::of(own.charter.as_deref())
+            ..CharterStamp::of(own.charter.as_deref())
         },
         leader: own.promised_to.clone(),
         voters: leader.voters.clone(),

@@ -3,7 +3,7 @@
 use super::*;
 
 const PEER: ServerId = ServerId(2);
-const IDLE: Standing = Standing::Returning { busy_age_ms: None };
+const IDLE: SiteState = SiteState::Returning { busy_age_ms: None };
 
 fn at(ms: u64) -> Now {
     Now {
@@ -44,7 +44,7 @@ impl Site {
         self.state.review(&self.evidence, &self.table, at(ms))
     }
 
-    fn hears(&mut self, ms: u64, standing: Standing, current_ms: Option<u64>) -> Option<Wait> {
+    fn hears(&mut self, ms: u64, standing: SiteState, current_ms: Option<u64>) -> Option<Wait> {
         self.evidence.sources = vec![Source {
             scope: Scope::All,
             heard_ms: ms,
@@ -65,7 +65,7 @@ fn a_site_that_reaches_no_other_serves_after_the_timeout_unless_there_is_none() 
     let mut site = Site::new();
     assert_eq!(site.review(29_000), Some(answer(1_000)));
     assert_eq!(site.review(30_000), None);
-    assert_eq!(site.hears(31_000, Standing::Serving, None), None);
+    assert_eq!(site.hears(31_000, SiteState::Serving, None), None);
 
     let mut site = Site::new();
     site.evidence.timeout_ms = None;
@@ -75,10 +75,10 @@ fn a_site_that_reaches_no_other_serves_after_the_timeout_unless_there_is_none() 
 #[test]
 fn catching_up_with_a_serving_site_has_no_timeout() {
     let mut site = Site::new();
-    let behind = site.hears(600_000, Standing::Serving, Some(500_000));
+    let behind = site.hears(600_000, SiteState::Serving, Some(500_000));
     assert_eq!(behind, Some(Wait::Writes));
     assert_eq!(site.review(610_000), Some(answer(20_000)), "it is silent");
-    assert_eq!(site.hears(620_000, Standing::Serving, Some(619_000)), None);
+    assert_eq!(site.hears(620_000, SiteState::Serving, Some(619_000)), None);
     assert!(site.state.is_over());
 }
 
@@ -93,11 +93,11 @@ fn sites_that_start_together_serve_once_they_have_each_others_writes() {
 #[test]
 fn a_master_waits_for_as_long_as_its_gateway_catches_up() {
     let mut site = Site::new();
-    let busy = Standing::Returning {
+    let busy = SiteState::Returning {
         busy_age_ms: Some(1_000),
     };
     assert_eq!(site.hears(100_000, busy, None), Some(answer(29_000)));
-    assert_eq!(Standing::decode(busy.encode()), busy);
+    assert_eq!(SiteState::decode(busy.encode()), busy);
 }
 
 #[test]
@@ -121,7 +121,7 @@ fn an_empty_site_waits_for_its_first_copy_without_a_limit() {
     let mut site = Site::new();
     site.evidence.is_unfilled = true;
     assert_eq!(site.review(900_000), Some(Wait::Copy));
-    let beside_serving_master = site.hears(901_000, Standing::Serving, Some(901_000));
+    let beside_serving_master = site.hears(901_000, SiteState::Serving, Some(901_000));
     assert_eq!(beside_serving_master, None);
 }
 

@@ -83,7 +83,7 @@ pub fn judge(
     // The log never contains the records of a hole, so a replica with holes needs a full resync.
     let is_damaged = kind == LinkKind::Replica && held.vv.has_holes();
     if is_damaged && !source.vv.has_holes() && !held.is_ahead_of(&source.vv) {
-        return full(FullMode::Replace, held, source);
+        return full(FullMode::Rescue, held, source);
     }
     // A peer merges the source's state, once the source has fetched the records that only the peer
     // has.
@@ -94,7 +94,7 @@ pub fn judge(
         return Verdict::Partial;
     }
     match kind {
-        LinkKind::Replica => full(FullMode::Replace, held, source),
+        LinkKind::Replica => full(FullMode::Rescue, held, source),
         LinkKind::Handover => full(FullMode::Merge, held, source),
         LinkKind::Peer if held.is_empty() => full(FullMode::Merge, held, source),
         LinkKind::Peer => refused(
@@ -120,7 +120,7 @@ pub fn shorten(
 ) -> Verdict {
     let may = verdict == Verdict::Partial && held.is_empty() && !source.vv.has_holes();
     match kind {
-        LinkKind::Replica if may && log_bytes > LOG_BYTES_MAX => Verdict::Full(FullMode::Replace),
+        LinkKind::Replica if may && log_bytes > LOG_BYTES_MAX => Verdict::Full(FullMode::Rescue),
         LinkKind::Peer if may && log_bytes > LOG_BYTES_MAX => Verdict::Full(FullMode::Merge),
         _ => verdict,
     }
@@ -132,7 +132,7 @@ fn full(mode: FullMode, held: &Held, source: &History) -> Verdict {
                     merge the state of a complete instance there first";
         return refused(RefuseCode::Hole, text.to_owned());
     }
-    if mode == FullMode::Replace && held.is_ahead_of(&source.vv) {
+    if mode == FullMode::Rescue && held.is_ahead_of(&source.vv) {
         let text = "handover first: the source has to fetch records that only this instance has \
                     (discard them with `SLAVEOF host port force`)";
         return refused(RefuseCode::HandoverFirst, text.to_owned());

@@ -352,13 +352,13 @@ type Case<'c> = (LinkKind, &'c [(u32, u64)], Option<FullMode>, bool, Expected);
 
 #[test]
 fn the_verdict_depends_on_the_records_that_the_receiver_holds() {
-    use FullMode::{Merge, Overwrite, Replace};
+    use FullMode::{Merge, Overwrite, Rescue};
     use LinkKind::{Handover, Peer, Replica};
     let source = source(&[(1, 100), (2, 50)], &[(1, 20)]);
     let table: [Case<'_>; 20] = [
         (Replica, &[(1, 20)], None, true, Ok(None)),
-        (Replica, &[(1, 19)], None, true, Ok(Some(Replace))),
-        (Replica, &[], None, false, Ok(Some(Replace))),
+        (Replica, &[(1, 19)], None, true, Ok(Some(Rescue))),
+        (Replica, &[], None, false, Ok(Some(Rescue))),
         (Replica, &[(1, 101)], None, true, Ok(None)),
         (
             Replica,
@@ -386,11 +386,11 @@ fn the_verdict_depends_on_the_records_that_the_receiver_holds() {
         (
             Replica,
             &[(9, 1)],
-            Some(Replace),
+            Some(Rescue),
             true,
             Err(RefuseCode::HandoverFirst),
         ),
-        (Replica, &[(1, 50)], Some(Replace), true, Ok(Some(Replace))),
+        (Replica, &[(1, 50)], Some(Rescue), true, Ok(Some(Rescue))),
         (Peer, &[(1, 20), (9, 3)], None, false, Ok(None)),
         (Peer, &[(1, 19)], None, true, Err(RefuseCode::LostPlace)),
         (Peer, &[(9, 1)], None, true, Err(RefuseCode::LostPlace)),
@@ -462,7 +462,7 @@ fn an_instance_with_holes_gets_a_full_resync_without_requesting_it() {
     let mut held = held(&[(1, 100)], &source);
     set_with_hole(&mut held.vv, 100, 10, 20);
     let judged = |kind| verdict_code(&judge(kind, &held, None, &source, true));
-    assert_eq!(judged(LinkKind::Replica), Ok(Some(FullMode::Replace)));
+    assert_eq!(judged(LinkKind::Replica), Ok(Some(FullMode::Rescue)));
     assert_eq!(judged(LinkKind::Peer), Ok(Some(FullMode::Merge)));
 }
 
@@ -481,7 +481,7 @@ fn only_an_empty_receiver_gets_a_full_resync_instead_of_a_long_log() {
     let (empty, some) = (held(&[], &source), held(&[(1, 1)], &source));
     let code =
         |kind, held, bytes| verdict_code(&shorten(Verdict::Partial, kind, held, &source, bytes));
-    assert_eq!(code(Replica, &empty, 1 << 30), Ok(Some(FullMode::Replace)));
+    assert_eq!(code(Replica, &empty, 1 << 30), Ok(Some(FullMode::Rescue)));
     assert_eq!(code(Peer, &empty, 1 << 30), Ok(Some(FullMode::Merge)));
     assert_eq!(code(Handover, &empty, 1 << 30), Ok(None));
     assert_eq!(code(Replica, &some, 1 << 30), Ok(None));

@@ -52,11 +52,11 @@ impl ReceiveError {
     /// Returns the full resync that gets a link of this kind past a record that has failed.
     pub(super) fn remedy(&self, kind: LinkKind) -> Option<FullMode> {
         match self {
-            Self::LateWrites => Some(FullMode::Replace),
+            Self::LateWrites => Some(FullMode::Rescue),
             Self::Store(StoreError::Resync(ResyncError::NotRepeated(_)))
                 if kind == LinkKind::Replica =>
             {
-                Some(FullMode::Replace)
+                Some(FullMode::Rescue)
             }
             Self::Store(
                 StoreError::NeedsState | StoreError::Resync(ResyncError::NotRepeated(_)),

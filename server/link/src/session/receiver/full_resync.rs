@@ -56,7 +56,7 @@ impl ReceiverSession {
     pub(super) fn mark_unfinished_if_empty(&self, host: &dyn Host) -> Result<(), ReceiveError> {
         let databases = self.databases.values();
         let mut resyncs = databases.filter_map(|it| it.full_resync.as_deref());
-        let replaces = resyncs.any(|it| it.mode == FullMode::Replace);
+        let replaces = resyncs.any(|it| it.mode == FullMode::Rescue);
         // A voter that has caught up before is only behind. A promotion may need its ballot.
         if !replaces || self.endpoint.quorum.synced() != Term::default() {
             return Ok(());
@@ -103,7 +103,7 @@ impl ReceiverSession {
         let kept = match mode {
             FullMode::Merge if has_replicas && is_in_use(host, database) => Mode::Merge,
             FullMode::Merge => Mode::cheapest_merge(database, &history, bytes),
-            FullMode::Replace | FullMode::Overwrite => Mode::Replace,
+            FullMode::Rescue | FullMode::Overwrite => Mode::Replace,
         };
         let mut full = FullResync::begin(database, kept, &history, map, bytes)?;
         if has_replicas {
@@ -386,7 +386,7 @@ impl ReceiverSession {
         self.progress.switched.push(switched);
         self.note_received(number, lsn);
         self.acks.switched(number, lsn, out);
-        if mode == FullMode::Replace && !self.is_resyncing() && host.has_unfinished_resync() {
+        if mode == FullMode::Rescue && !self.is_resyncing() && host.has_unfinished_resync() {
             host.set_unfinished_resync(false)
                 .map_err(|error| ReceiveError::role(&error))?;
         }

@@ -53,7 +53,7 @@ fn has_objects(database: &Database) -> bool {
 /// Requests a full resync of each damaged database, and returns their numbers. A master keeps its own writes.
 pub fn request_refills(store: &Store, hello: &mut Hello) -> Vec<StoredDatabase> {
     let mode = match hello.kind {
-        LinkKind::Replica => FullMode::Replace,
+        LinkKind::Replica => FullMode::Rescue,
         LinkKind::Peer | LinkKind::Handover => FullMode::Merge,
     };
     let mut numbers = Vec::new();

@@ -54,7 +54,7 @@ pub fn answer_databases(
     // partition's move. A full resync makes it ineligible until it has all databases.
     let is_empty = |it: &HelloDatabase| it.vv.is_empty();
     let is_new = hello.kind == LinkKind::Replica && hello.databases.iter().all(is_empty);
-    let filling = (is_new && store.is_partitioned()).then_some(FullMode::Replace);
+    let filling = (is_new && store.is_partitioned()).then_some(FullMode::Rescue);
     let is_in_chain = hello.kind == LinkKind::Replica && endpoint.chain.follows();
     let answer = |(number, theirs): (StoredDatabase, &HelloDatabase)| {
         let mut theirs = theirs.clone();
@@ -119,7 +119,7 @@ pub fn answer_database(
     }
     let judged = |requested| judge(hello.kind, &held, requested, history, is_same_cluster);
     // The scan of a damaged tree would fail, so the receiver gets the log for as long as that is enough.
-    let is_put_off = |mode: &FullMode| is_damaged && *mode == FullMode::Replace && !held.is_empty();
+    let is_put_off = |mode: &FullMode| is_damaged && *mode == FullMode::Rescue && !held.is_empty();
     let mut verdict = judged(theirs.requested_resync.filter(|mode| !is_put_off(mode)));
     if hello.merges_lost_place && state_of(&verdict) == LinkState::LostPlace {
         verdict = judged(Some(FullMode::Merge));

@@ -160,7 +160,7 @@ async fn a_primary_with_foreign_data_follows_only_by_force() {
     until("it is refused", refused).await;
     // Try repeatedly: the data must still count as foreign after the first refusal.
     b.links
-        .request_full(&a.target(), tandem_link::FullMode::Replace)
+        .request_full(&a.target(), tandem_link::FullMode::Rescue)
         .expect("dials again");
     until("the requested_resync is refused, too", || {
         a.links.served() == (0, 0) && refused()

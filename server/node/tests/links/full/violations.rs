@@ -62,7 +62,7 @@ async fn ends_with(messages: Vec<u8>, text: &str) {
     node.promote();
     node.set(0, "own", "v");
     node.links.follow(Epoch(1), target).expect("follows");
-    answer_hello(&listener, FullMode::Replace, messages).await;
+    answer_hello(&listener, FullMode::Rescue, messages).await;
     until(text, || node.link().reason.contains(text)).await;
     assert_eq!(
         node.get(0, "own").as_deref(),
@@ -79,7 +79,7 @@ async fn another_mode_than_agreed_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_end_without_the_scan_is_refused() {
-    let mut messages = full_begin(FullMode::Replace);
+    let mut messages = full_begin(FullMode::Rescue);
     Message::FullEnd {
         database: StoredDatabase(0),
         vv: SparseVector::default(),

@@ -19,21 +19,21 @@ const PRIORITY_DEFAULT: u32 = 100;
 #[derive(
     Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
-pub struct Stamp {
+pub struct CharterStamp {
     /// Term of the primary that issued the charter.
     pub term: Term,
     /// Counts the charters of that term.
     pub version: u64,
 }
 
-impl Stamp {
+impl CharterStamp {
     /// Returns the stamp of a charter that may be absent.
     pub fn of(charter: Option<&Charter>) -> Self {
         charter.map_or_else(Self::default, |it| it.stamp)
     }
 }
 
-impl fmt::Display for Stamp {
+impl fmt::Display for CharterStamp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.term, self.version)
     }
@@ -97,7 +97,7 @@ impl Default for ElectionTiming {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Charter {
     /// Identifies the charter.
-    pub stamp: Stamp,
+    pub stamp: CharterStamp,
     /// Instance id of the primary that issued it.
     pub leader: InstanceId,
     /// The voters. They have a meaning only while the charter [is in force](Self::is_in_force).

@@ -13,7 +13,7 @@ const LOG_BYTES_MAX: u64 = 256 << 20;
 
 /// The end of the log of an intact database at some time.
 #[derive(Debug)]
-pub(super) struct Mark {
+pub(super) struct Baseline {
     lsn: Lsn,
     /// A rewind changes this.
     serve_from: Lsn,
@@ -21,7 +21,7 @@ pub(super) struct Mark {
     tree: Weak<Tree>,
 }
 
-impl Mark {
+impl Baseline {
     /// Returns the current end.
     pub(super) fn of(database: &Database) -> Result<Self, AuditError> {
         let is_fit = database.place().is_served()

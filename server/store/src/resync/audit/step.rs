@@ -3,7 +3,7 @@
 use super::contents::{Digests, Elements, Keys, bucket_of, count_elements};
 use super::error::AuditError;
 use super::exchange::{Answer, Finding, Held, Question, Subject, encode_end};
-use super::mark::Mark;
+use super::mark::Baseline;
 use crate::database::Database;
 use crate::hash::hash_key;
 use serde::{Deserialize, Serialize};
@@ -68,7 +68,7 @@ pub struct Outcome {
 /// The source's state between a question and its answer.
 #[derive(Debug)]
 pub struct Step {
-    mark: Mark,
+    mark: Baseline,
     cursor: Cursor,
     asked: Asked,
 }
@@ -94,7 +94,7 @@ impl Step {
         cursor: Cursor,
         now: Stamp,
     ) -> Result<(Self, Question), AuditError> {
-        let mark = Mark::of(database)?;
+        let mark = Baseline::of(database)?;
         let asked = if let Some(key) = cursor.large.last() {
             Asked::Part(AskedPart::read(database, key, cursor.within.as_ref())?)
         } else {
@@ -219,7 +219,7 @@ impl Outcome {
         self.cursor.large.extend(large);
     }
 
-    fn excuse_changed(&mut self, database: &Database, mark: &Mark) -> Result<(), AuditError> {
+    fn excuse_changed(&mut self, database: &Database, mark: &Baseline) -> Result<(), AuditError> {
         let unequal = self.differing.len();
         self.bytes += mark.remove_changed(database, &mut self.differing)?;
         self.skipped += (unequal - self.differing.len()) as u64;
@@ -247,7 +247,7 @@ impl Outcome {
 
 /// Answers a question. Fails unless the database has the records that the source [held](Question::held).
 pub fn answer(database: &Database, question: &Question) -> Result<Answer, AuditError> {
-    let mark = Mark::of(database)?;
+    let mark = Baseline::of(database)?;
     if !question.held.is_reached_by(database) {
         return Err(AuditError::Lagging);
     }

@@ -1,7 +1,7 @@
 //! Finds the objects of a chunk whose merge would change the local ones.
 //!
 //! All others can be left out, however much is written here before the switch: a later local state includes the one
-//! that was compared, and so it includes the source's object. `branch.rs` checks the one exception.
+//! that was compared, and so it includes the source's object. `fork.rs` checks the one exception.
 
 use std::cmp::Ordering;
 
@@ -177,7 +177,7 @@ impl Search<'_> {
         };
         let (mine, theirs) = (mine.as_ref(), difference.theirs.as_ref());
         if self.would_change(mine, local_vv, theirs) {
-            // The branch finds the conflicts, including those of later writes.
+            // The fork finds the conflicts, including those of later writes.
             self.writer.push(&difference);
             return Ok(());
         }
@@ -227,7 +227,7 @@ impl Search<'_> {
         vv: &VersionVector,
         theirs: Option<&Object>,
     ) -> bool {
-        // A key that only the source has is nearly always new, and the branch decides again.
+        // A key that only the source has is nearly always new, and the fork decides again.
         if mine.is_none() {
             return theirs.is_some();
         }

@@ -1,4 +1,4 @@
-//! Holds the entries of a merge until its branch applies them. The differences and the records wait on disk.
+//! Holds the entries of a merge until its fork applies them. The differences and the records wait on disk.
 
 use std::sync::Arc;
 

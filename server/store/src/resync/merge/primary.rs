@@ -5,9 +5,9 @@ use std::sync::Arc;
 use tandem_lock::Mutex;
 use tandem_merge::{Dot, History, RecordHeader, Stamp, VersionVector};
 
-use super::branch::{Branch, SharedInbox};
 use super::differences::Finder;
 use super::entry::{encode_begin, encode_end, encode_origins, encode_record};
+use super::fork::{Fork, SharedInbox};
 use super::inbox::Inbox;
 use super::relay::Relay;
 use crate::database::{Database, OriginMap};
@@ -55,7 +55,7 @@ impl Outbox {
 pub(in crate::resync) struct Merge {
     finder: Finder,
     outbox: Outbox,
-    branch: Branch,
+    fork: Fork,
     /// The first entry. It waits until it is known whether replicas take part.
     begin: Option<Vec<u8>>,
     /// The record that completes the scan on the replicas.
@@ -78,7 +78,7 @@ impl Merge {
         let inbox = Arc::new(Mutex::new(Inbox::new(database)));
         Ok(Self {
             finder: Finder::new(),
-            branch: Branch::new(database, &inbox),
+            fork: Fork::new(database, &inbox),
             outbox: Outbox {
                 database: Arc::clone(database),
                 inbox,
@@ -165,7 +165,7 @@ impl Merge {
     ) -> Result<(), StoreError> {
         self.put_begin()?;
         let (origin, sequence) = (header.origin, header.sequence);
-        // The branch gets such a record from the local log.
+        // The fork gets such a record from the local log.
         if self
             .outbox
             .database
@@ -185,24 +185,24 @@ impl Merge {
     }
 
     pub(in crate::resync) fn has_backlog(&self) -> bool {
-        self.branch.has_backlog()
+        self.fork.has_backlog()
     }
 
     pub(in crate::resync) fn apply_backlog(&mut self, bytes: usize) -> Result<(), StoreError> {
-        self.branch.step(bytes)
+        self.fork.step(bytes)
     }
 
     pub(in crate::resync) fn is_near_end(&mut self) -> bool {
-        self.branch.is_near_end()
+        self.fork.is_near_end()
     }
 
     pub(in crate::resync) fn holds(&mut self, vv: &VersionVector) -> Result<bool, StoreError> {
-        Ok(self.is_scanned() && vv.within(&self.branch.complete()?.history.vv))
+        Ok(self.is_scanned() && vv.within(&self.fork.complete()?.history.vv))
     }
 
     #[cfg(test)]
     pub(in crate::resync) fn side(&mut self) -> Result<&mut crate::resync::side::Side, StoreError> {
-        self.branch.complete()
+        self.fork.complete()
     }
 
     pub(in crate::resync) fn switch(&mut self) -> Result<(), StoreError> {
@@ -210,6 +210,6 @@ impl Merge {
         let relay = &mut self.outbox.relay;
         // The manifest has the new state already. If the step cannot be written, the replicas need a full resync.
         let announce = &mut |gained: &VersionVector| relay.as_mut()?.switch(gained).ok();
-        self.branch.switch(announce)
+        self.fork.switch(announce)
     }
 }

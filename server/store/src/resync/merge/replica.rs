@@ -14,12 +14,12 @@ use tandem_merge::codec::Reader;
 use tandem_merge::{Dot, History, Origin, OriginIndex, RecordHeader};
 use tandem_proto::StoredDatabase;
 
-use super::branch::{Branch, SharedInbox};
+use super::fork::{Fork, SharedInbox};
 use super::inbox::Inbox;
 use super::step::Step;
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
-use crate::resync::claim::Claim;
+use crate::resync::guard::ResyncGuard;
 use crate::resync::room;
 
 /// Bytes of work in one step of the preparation.
@@ -55,9 +55,9 @@ struct Pieces {
 
 /// The work on the new state.
 struct Work {
-    branch: Branch,
-    /// Taken at the end of the scan. Must be dropped after the branch.
-    claim: Option<Claim>,
+    fork: Fork,
+    /// Taken at the end of the scan. Must be dropped after the fork.
+    guard: Option<ResyncGuard>,
 }
 
 /// One merge of the primary.
@@ -79,8 +79,8 @@ impl Repeated {
         let others = records_of_others(&database.commit().history, origin);
         let inbox = Arc::new(Mutex::new(Inbox::new(database)));
         let work = Work {
-            branch: Branch::new(database, &inbox),
-            claim: None,
+            fork: Fork::new(database, &inbox),
+            guard: None,
         };
         Self {
             database: Arc::clone(database),
@@ -123,12 +123,12 @@ impl Repeated {
         commit.own().is_some() || is_replaced || self.database.place().is_absent()
     }
 
-    fn claim(&self, work: &mut Work) -> Result<(), StoreError> {
+    fn guard(&self, work: &mut Work) -> Result<(), StoreError> {
         if self.database.has_holes() {
             return Err(ResyncError::HolesNotFilled.into());
         }
-        if work.claim.is_none() {
-            work.claim = Some(Claim::take(&self.database)?);
+        if work.guard.is_none() {
+            work.guard = Some(ResyncGuard::take(&self.database)?);
         }
         Ok(())
     }
@@ -142,11 +142,11 @@ impl Repeated {
         else {
             return Ok(false);
         };
-        self.claim(work)?;
-        let (database, branch) = (&self.database, &mut work.branch);
-        branch.step(STEP_BYTES)?;
-        let is_near = !branch.has_backlog() && branch.is_near_end();
-        if let Some(side) = branch.prepared().filter(|_| is_near)
+        self.guard(work)?;
+        let (database, fork) = (&self.database, &mut work.fork);
+        fork.step(STEP_BYTES)?;
+        let is_near = !fork.has_backlog() && fork.is_near_end();
+        if let Some(side) = fork.prepared().filter(|_| is_near)
             && side.cells.memory().1.dirty > UNSAVED_BYTES_MAX
         {
             side.save(database)?;
@@ -159,7 +159,7 @@ impl Repeated {
             let due = || Instant::now() + SWITCH_TIME;
             database.switch_due.lock().get_or_insert_with(due);
             self.preparation.store(Preparation::Ready);
-        } else if branch.backlog_bytes() > READY_BYTES_MAX {
+        } else if fork.backlog_bytes() > READY_BYTES_MAX {
             self.preparation.store(Preparation::Busy);
         }
         Ok(!is_near)
@@ -170,14 +170,14 @@ impl Repeated {
         if self.pieces.lock().count != pieces {
             return Err(ResyncError::Protocol("a step is missing").into());
         }
-        // The lock is held to the end, so that no other merge or full resync begins before the claim is released.
+        // The lock is held to the end, so that no other merge or full resync begins before the guard is released.
         let mut slot = self.work.lock();
         let mut work = slot.take().ok_or(ResyncError::EndedEarly)?;
-        self.claim(&mut work)?;
-        if !holds(&work.branch.complete()?.history, gained) {
+        self.guard(&mut work)?;
+        if !holds(&work.fork.complete()?.history, gained) {
             return Err(ResyncError::Protocol("its steps lack records").into());
         }
-        work.branch.switch(&mut |_| Some(dot))?;
+        work.fork.switch(&mut |_| Some(dot))?;
         self.database.announce_numbering();
         Ok(())
     }

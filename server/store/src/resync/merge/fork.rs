@@ -37,49 +37,49 @@ enum Stage {
     CatchingUp,
 }
 
-struct Fork {
+struct Forked {
     side: Side,
     log: LocalLog,
     stage: Stage,
 }
 
-/// Its owner must hold the [`Claim`](crate::resync::claim::Claim) from the first step on.
-pub(super) struct Branch {
+/// Its owner must hold the [`ResyncGuard`](crate::resync::guard::ResyncGuard) from the first step on.
+pub(super) struct Fork {
     database: Arc<Database>,
     inbox: SharedInbox,
     /// `None` before the first step, and after the switch.
-    fork: Option<Fork>,
+    forked: Option<Forked>,
 }
 
-impl Drop for Branch {
+impl Drop for Fork {
     fn drop(&mut self) {
-        if let Some(fork) = self.fork.as_ref().filter(|it| !it.side.is_named) {
+        if let Some(fork) = self.forked.as_ref().filter(|it| !it.side.is_named) {
             fork.side.delete_when_unused();
         }
     }
 }
 
-impl Branch {
+impl Fork {
     pub(super) fn new(database: &Arc<Database>, inbox: &SharedInbox) -> Self {
         Self {
             database: Arc::clone(database),
             inbox: Arc::clone(inbox),
-            fork: None,
+            forked: None,
         }
     }
 
     /// Whether [`step`](Self::step) has work.
     pub(super) fn has_backlog(&self) -> bool {
         let inbox = self.inbox.lock();
-        let is_done = |fork: &Fork| {
+        let is_done = |fork: &Forked| {
             fork.stage == Stage::CatchingUp && !fork.log.has_backlog() && inbox.records.is_empty()
         };
-        inbox.scanned.is_some() && !self.fork.as_ref().is_some_and(is_done)
+        inbox.scanned.is_some() && !self.forked.as_ref().is_some_and(is_done)
     }
 
     /// Returns the size of the records that wait, or `u64::MAX` before the differences are merged.
     pub(super) fn backlog_bytes(&self) -> u64 {
-        match &self.fork {
+        match &self.forked {
             Some(fork) if fork.stage == Stage::CatchingUp => {
                 fork.log.lag_bytes() + self.inbox.lock().records.disk_bytes()
             }
@@ -89,7 +89,7 @@ impl Branch {
 
     /// See [`LocalLog::is_near_end`].
     pub(super) fn is_near_end(&mut self) -> bool {
-        let fork = self.fork.as_mut();
+        let fork = self.forked.as_mut();
         fork.is_some_and(|it| it.stage == Stage::CatchingUp && it.log.is_near_end())
     }
 
@@ -99,8 +99,8 @@ impl Branch {
             return Ok(());
         }
         let (database, inbox) = (&*self.database, &self.inbox);
-        let Some(fork) = &mut self.fork else {
-            self.fork = Fork::begin(&self.database)?;
+        let Some(fork) = &mut self.forked else {
+            self.forked = Forked::begin(&self.database)?;
             return Ok(());
         };
         match fork.stage {
@@ -115,14 +115,14 @@ impl Branch {
         while self.has_backlog() {
             self.step(usize::MAX)?;
         }
-        let fork = self.fork.as_mut().ok_or(ResyncError::EndedEarly)?;
+        let fork = self.forked.as_mut().ok_or(ResyncError::EndedEarly)?;
         fork.log.replay_all(&mut fork.side)?;
         Ok(&mut fork.side)
     }
 
     /// Returns the side, if it only has to keep up with the log.
     pub(super) fn prepared(&mut self) -> Option<&mut Side> {
-        let fork = self.fork.as_mut();
+        let fork = self.forked.as_mut();
         fork.filter(|it| it.stage == Stage::CatchingUp)
             .map(|it| &mut it.side)
     }
@@ -133,20 +133,20 @@ impl Branch {
         announce: &mut dyn FnMut(&VersionVector) -> Option<Dot>,
     ) -> Result<(), StoreError> {
         self.complete()?;
-        let Fork {
+        let Forked {
             side,
             log,
             stage: _,
-        } = self.fork.as_mut().expect("the work is complete");
+        } = self.forked.as_mut().expect("the work is complete");
         switch_merged(&self.database, side, log, Kept::Merged(announce))?;
         // The side now has the old objects.
-        free(self.fork.take().map(|it| it.side));
+        free(self.forked.take().map(|it| it.side));
         drop(self.database.release_remnant());
         Ok(())
     }
 }
 
-impl Fork {
+impl Forked {
     /// Returns `None` if it has to be tried again.
     fn begin(database: &Arc<Database>) -> Result<Option<Self>, StoreError> {
         let Some((manifest, tree)) = database.fork()? else {

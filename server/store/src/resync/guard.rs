@@ -8,9 +8,9 @@ use crate::error::ResyncError;
 use crate::lsn::Lsn;
 
 /// Dropping it releases the log, the memory and the writers that the second state has held back.
-pub(super) struct Claim(Arc<Database>);
+pub(super) struct ResyncGuard(Arc<Database>);
 
-impl Claim {
+impl ResyncGuard {
     pub(super) fn take(database: &Arc<Database>) -> Result<Self, ResyncError> {
         if database.resyncing.swap(true, Ordering::AcqRel) {
             return Err(ResyncError::InProgress);
@@ -19,7 +19,7 @@ impl Claim {
     }
 }
 
-impl Drop for Claim {
+impl Drop for ResyncGuard {
     fn drop(&mut self) {
         let database = &self.0;
         database.pin.store(Lsn::MAX, Ordering::Release);

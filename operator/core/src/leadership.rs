@@ -16,7 +16,7 @@ const STALL_MIN: Duration = Duration::from_millis(1500);
 const TICK: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Clone, Copy, Default)]
-enum Standing {
+enum LeaseState {
     /// The operator runs without leader election, or has not been elected yet and so has no controllers.
     #[default]
     Uncontested,
@@ -28,7 +28,7 @@ enum Standing {
     Deposed,
 }
 
-impl Standing {
+impl LeaseState {
     fn is_in_doubt(&self) -> bool {
         match self {
             Self::Leading { ran_at, resumed_at } => {
@@ -62,12 +62,12 @@ pub struct Deposed;
 
 /// The right of this operator to act. Clones share their state. Without leader election, it always holds.
 #[derive(Debug, Clone, Default)]
-pub struct Mandate(watch::Sender<Standing>);
+pub struct Leadership(watch::Sender<LeaseState>);
 
-impl Mandate {
+impl Leadership {
     /// Records that a request that was sent at `sent_at` has acquired the Lease.
     pub fn begin(&self, sent_at: Instant) {
-        self.0.send_replace(Standing::Leading {
+        self.0.send_replace(LeaseState::Leading {
             ran_at: sent_at,
             resumed_at: None,
         });
@@ -77,7 +77,7 @@ impl Mandate {
     pub fn renew(&self, sent_at: Instant) {
         self.0.send_modify(|standing| {
             standing.tick();
-            if let Standing::Leading { resumed_at, .. } = standing {
+            if let LeaseState::Leading { resumed_at, .. } = standing {
                 resumed_at.take_if(|at| *at <= sent_at);
             }
         });
@@ -85,13 +85,13 @@ impl Mandate {
 
     /// Records that the Lease is lost or given up.
     pub fn end(&self) {
-        self.0.send_replace(Standing::Deposed);
+        self.0.send_replace(LeaseState::Deposed);
     }
 
     /// Records that the operator is running, until the future is dropped.
     pub async fn detect_stalls(&self) {
         loop {
-            self.0.send_modify(Standing::tick);
+            self.0.send_modify(LeaseState::tick);
             tokio::time::sleep(TICK).await;
         }
     }
@@ -106,8 +106,8 @@ impl Mandate {
         let mut changes = self.0.subscribe();
         let known = changes.wait_for(|standing| !standing.is_in_doubt()).await;
         match known.map(|standing| *standing) {
-            Ok(Standing::Uncontested | Standing::Leading { .. }) => Ok(()),
-            Ok(Standing::Deposed) | Err(_) => Err(Deposed),
+            Ok(LeaseState::Uncontested | LeaseState::Leading { .. }) => Ok(()),
+            Ok(LeaseState::Deposed) | Err(_) => Err(Deposed),
         }
     }
 }
@@ -120,16 +120,16 @@ mod tests {
 
     #[test]
     fn only_a_renewal_that_was_sent_after_a_stall_confirms_the_lease() {
-        let mandate = Mandate::default();
-        assert_eq!(mandate.confirm().now_or_never(), Some(Ok(())));
+        let leadership = Leadership::default();
+        assert_eq!(leadership.confirm().now_or_never(), Some(Ok(())));
         let before_stall = Instant::now().checked_sub(STALL_MIN).unwrap();
-        mandate.begin(before_stall);
-        assert_eq!(mandate.confirm().now_or_never(), None);
-        mandate.renew(before_stall);
-        assert_eq!(mandate.confirm().now_or_never(), None);
-        mandate.renew(Instant::now());
-        assert_eq!(mandate.confirm().now_or_never(), Some(Ok(())));
-        mandate.end();
-        assert_eq!(mandate.confirm().now_or_never(), Some(Err(Deposed)));
+        leadership.begin(before_stall);
+        assert_eq!(leadership.confirm().now_or_never(), None);
+        leadership.renew(before_stall);
+        assert_eq!(leadership.confirm().now_or_never(), None);
+        leadership.renew(Instant::now());
+        assert_eq!(leadership.confirm().now_or_never(), Some(Ok(())));
+        leadership.end();
+        assert_eq!(leadership.confirm().now_or_never(), Some(Err(Deposed)));
     }
 }

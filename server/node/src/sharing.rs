@@ -1,15 +1,18 @@
-//! Stores the [definitions](super::definitions) of a group, keeps those of all shards equal, and puts them into effect
+//! Stores the [definitions](definitions) of a group, keeps those of all shards equal, and puts them into effect
 //! on each instance.
 //!
 //! Every shard compares its digest with that of the first shard, and they merge if those differ. A shard that receives
 //! a partition also merges with the old one, which refuses the switch if its definitions have changed since.
 
-use super::definitions::{Definitions, KEYS, Kind, STAMPS_KEY};
-use super::earlier;
+pub(crate) mod clusters;
+mod definitions;
+mod earlier;
+
 use crate::auth::hashes;
 use crate::state::server::Server;
 use crate::state::sharing::{Applied, Edit, Fields, SHARED_SETTINGS, Start};
 use anyhow::{Context as _, Result, anyhow, ensure};
+use definitions::{Definitions, KEYS, Kind, STAMPS_KEY};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -40,10 +43,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for a majority, within the caller's [`CALL_TIMEOUT`].
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Largest reply of another shard, which sends all its definitions at once.
-pub(super) const REPLY_BYTES_MAX: usize = 1 << 30;
+pub(crate) const REPLY_BYTES_MAX: usize = 1 << 30;
 
 /// Shares the definitions until the runtime stops.
-pub(super) async fn run(server: Arc<Server>) {
+pub(crate) async fn run(server: Arc<Server>) {
     // The exchange has a loop of its own, so that a silent shard does not hold up the local changes.
     let stored = tokio::sync::Notify::new();
     let mut line = None;
@@ -170,7 +173,7 @@ pub(crate) fn list(
 }
 
 /// Returns the definitions once a majority has them. Blocks.
-pub(super) fn committed(server: &Server) -> Result<Definitions> {
+fn committed(server: &Server) -> Result<Definitions> {
     let generation = server.instance.quorum.generation();
     let definitions = update(server, |_| {})?;
     await_commit(server, generation)?;
@@ -194,7 +197,7 @@ fn await_commit(server: &Server, generation: u64) -> Result<()> {
 }
 
 /// Takes over the definitions in a reply of [`list`], durably. Blocks.
-pub(super) fn inherit(server: &Server, reply: &Value) -> Result<()> {
+pub(crate) fn inherit(server: &Server, reply: &Value) -> Result<()> {
     let instance = &server.instance;
     let theirs = Definitions::decode(reply).context("the reply is not a list of definitions")?;
     ensure!(instance.is_writable(), StoreError::NotWriter);
@@ -208,7 +211,7 @@ pub(super) fn inherit(server: &Server, reply: &Value) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn merge(server: &Server, theirs: &Definitions) -> Result<Definitions, StoreError> {
+fn merge(server: &Server, theirs: &Definitions) -> Result<Definitions, StoreError> {
     update(server, |own| {
         assert!(
             own.are_stamped(),
@@ -358,8 +361,8 @@ pub(crate) fn store_edits(server: &Server) -> Option<Receipt> {
 }
 
 /// Whether this instance writes the stamps. Without a map, a shard cannot tell whether its definitions are in use.
-/// Outside of shards, only a gateway that [shares them](super::clusters) needs stamps.
-pub(super) fn is_stamping(server: &Server) -> bool {
+/// Outside of shards, only a gateway that [shares them](clusters) needs stamps.
+fn is_stamping(server: &Server) -> bool {
     let instance = &server.instance;
     if !instance.is_writable() {
         return false;

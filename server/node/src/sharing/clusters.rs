@@ -2,7 +2,7 @@
 //! [definitions](super::definitions). It runs on the gateway, whose control connections carry them.
 
 use super::definitions::{Definitions, KEYS, Kind};
-use super::sharing;
+use crate::sharing;
 use crate::state::server::Server;
 use anyhow::{Context as _, Result};
 use std::sync::Arc;
