@@ -9,7 +9,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::send;
-use tandem_e2e::story::{Server, Story, Writers, ports};
+use tandem_e2e::story::{Server, Story, Writers, binary, ports};
 use tandem_proto::status::{LinkKind, LinkState, Role};
 use tandem_support::tier::assert_within;
 
@@ -60,6 +60,45 @@ fn another_node_relays_after_the_relay_was_killed() -> Result<()> {
     ));
     ensure!(full == 0, "{full} full resyncs");
     assert_within(pause, Duration::from_secs(15), "the failover");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs TANDEM_PREVIOUS_BINARY"]
+fn a_hub_and_its_members_are_upgraded_under_load() -> Result<()> {
+    let story = Story::begin();
+    let previous = binary::previous()?;
+    let mut hub = Hub::start_binary(Some(&previous), 3, Some("hub-word"), &[])?;
+    for (id, password) in [("1", "one-word"), ("2", "two-word")] {
+        let mut member = Server::prepare(ports::free()?, &[("server-id", id)])?;
+        member.set_binary(Some(previous.clone()));
+        member.set_password(password);
+        member.start_again()?;
+        let port = member.port().to_string();
+        hub.admin[0].ask::<String>(&["ADD", id, "127.0.0.1", &port, password])?;
+        hub.members.push(member);
+    }
+    hub.exchange("before")?;
+    let members = [hub.member(0), hub.member(1)];
+    let writers = Writers::start("w", &members, 1, PACE);
+    // Each release relays between members of both, and votes with the other one.
+    for step in 0..5 {
+        writers.wait_for_more(200)?;
+        let server = match step {
+            0 | 4 => &mut hub.members[step / 4],
+            _ => &mut hub.nodes[step - 1],
+        };
+        server.stop()?;
+        server.set_binary(None);
+        server.spawn()?;
+        wait_for("an exchange", TIMEOUT, || {
+            hub.exchange(&step.to_string()).map(Some)
+        })?;
+    }
+    let ledger = writers.finish()?;
+    hub.wait_until_equal()?;
+    ledger.check_all(&members)?;
+    story.says(format_args!("{} writes, none lost", ledger.acknowledged()));
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 //! The nodes of `tandem hub` and their members, for the stories.
 
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -38,6 +39,16 @@ impl Hub {
         password: Option<&'static str>,
         more: &[(&str, &str)],
     ) -> Result<Self> {
+        Self::start_binary(None, count, password, more)
+    }
+
+    /// As [`Self::start_with`], with another program than the tested one.
+    pub(super) fn start_binary(
+        binary: Option<&Path>,
+        count: usize,
+        password: Option<&'static str>,
+        more: &[(&str, &str)],
+    ) -> Result<Self> {
         let mut hub = Self {
             addresses: Vec::new(),
             nodes: Vec::new(),
@@ -60,6 +71,7 @@ impl Hub {
             ];
             let mut node =
                 Server::prepare_hub_node(ports::free()?, &[&options[..], more].concat())?;
+            node.set_binary(binary.map(Path::to_owned));
             node.spawn()?;
             hub.admin.push(admin);
             hub.nodes.push(node);
