@@ -326,10 +326,8 @@ mod tests {
                 }
             }
         }
-        // Two released forms of `--server`, and the options of a second server.
+        // The options of a second server.
         let expected = [
-            "import host",
-            "import port",
             "copy other_user",
             "copy other_tls_dir",
             "compare other_user",

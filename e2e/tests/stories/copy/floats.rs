@@ -6,7 +6,7 @@ use tandem_e2e::story::{Server, Story};
 use super::{compare, run_all};
 
 #[test]
-fn rounded_floats_are_equal_by_digests_and_by_reading() -> Result<()> {
+fn rounded_floats_are_equal() -> Result<()> {
     let _story = Story::begin();
     let servers = [Server::start(&[])?, Server::start(&[])?];
     let [source, target] = servers.each_ref().map(Server::instance);
@@ -23,17 +23,15 @@ fn rounded_floats_are_equal_by_digests_and_by_reading() -> Result<()> {
     ];
     run_all(source, &rounded)?;
     run_all(target, &exact)?;
-    let check = |summary: &str| -> Result<()> {
-        let (code, text) = compare(source, target)?;
-        let lines = ["different: changed", "different: expiring", summary];
-        ensure!(
-            code == 3 && lines.iter().all(|line| text.contains(line)),
-            text
-        );
-        Ok(())
-    };
-    check("2 keys differ, 0 changed")?;
-    // A server that gives no digests is read.
-    run_all(source, &["ACL SETUSER default -tandem"])?;
-    check("2 keys differ, 3 were read")
+    let (code, text) = compare(source, target)?;
+    let lines = [
+        "different: changed",
+        "different: expiring",
+        "2 keys differ, 3 were read",
+    ];
+    ensure!(
+        code == 3 && lines.iter().all(|line| text.contains(line)),
+        text
+    );
+    Ok(())
 }

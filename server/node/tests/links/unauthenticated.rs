@@ -267,7 +267,8 @@ async fn a_proof_is_invalid_in_another_session() {
 async fn the_hash_of_a_password_does_not_replace_it() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), |_| {}).await;
-    let config = Config::load(&["--user", "default", "on", ">right", "+@all"].map(String::from));
+    let config =
+        Config::load(&["--user", "default", "on", ">right", "~*", "+@all"].map(String::from));
     node.frontend.users.configure(&config.expect("is valid"));
     let hash = password_hash(b"right");
     let mut socket = prove_in_clear(&node, Version::PREVIOUS, &hash).await;
