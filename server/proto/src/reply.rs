@@ -64,6 +64,24 @@ impl<'a> Reply<'a> {
         self
     }
 
+    /// Lets `write` add at most `count` bytes. Returns false, and takes its output back, if that was too little although
+    /// the limit of the buffer allows more.
+    #[inline]
+    pub fn within(&mut self, count: usize, write: impl FnOnce(&mut Self)) -> bool {
+        let (start, outer) = (self.out.len(), self.bytes_max);
+        let is_narrower = count < self.bytes_left() && !self.is_cut;
+        if is_narrower {
+            self.bytes_max = start + count;
+        }
+        write(self);
+        self.bytes_max = outer;
+        let is_refused = is_narrower && self.is_cut;
+        if is_refused {
+            self.rewind(start);
+        }
+        !is_refused
+    }
+
     /// Returns the number of bytes that still fit.
     #[inline]
     pub fn bytes_left(&self) -> usize {
@@ -392,6 +410,16 @@ mod tests {
             "$3\r\na\nb\r\n",
             "=7\r\ntxt:a\nb\r\n",
         );
+    }
+
+    #[test]
+    fn output_beyond_a_narrower_limit_is_taken_back() {
+        let mut out = Vec::new();
+        let mut reply = Reply::new(&mut out, Protocol::Resp2).bounded(100);
+        assert!(reply.within(20, |it| it.bulk(b"short")));
+        assert!(!reply.within(20, |it| it.bulk(&[b'x'; 30])));
+        assert_eq!(reply.written(), b"$5\r\nshort\r\n");
+        assert!(reply.within(500, |it| it.bulk(&[b'x'; 200])) && reply.is_cut());
     }
 
     #[test]

@@ -26,6 +26,8 @@ pub struct LoadLimits {
     pub key_bytes: usize,
     /// For a command on several keys, a transaction or a script.
     pub keys_bytes: usize,
+    /// For the reply to a command on several keys, including those that are in memory.
+    pub reply_bytes: usize,
     /// For all objects that are cached before the memory is checked again.
     pub room_bytes: usize,
 }
@@ -33,8 +35,8 @@ pub struct LoadLimits {
 /// A command needs more data from the disk than it may load. Nothing was written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "this command needs more than {bytes_max} bytes from the disk in memory at once; name fewer keys or elements at \
-     a time, or give the server more memory"
+    "this command needs more than {bytes_max} bytes in memory at once; name fewer keys or elements at a time, \
+     or give the server more memory"
 )]
 pub struct LoadsTooMuch {
     /// The limit.

@@ -9,7 +9,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::send;
-use tandem_e2e::story::{Server, Story, Writers, binary, ports};
+use tandem_e2e::story::{Server, Story, Writers, binary, ports, wait_until_equal};
 use tandem_proto::status::{LinkKind, LinkState, Role};
 use tandem_support::tier::assert_within;
 
@@ -96,7 +96,7 @@ fn a_hub_and_its_members_are_upgraded_under_load() -> Result<()> {
         })?;
     }
     let ledger = writers.finish()?;
-    hub.wait_until_equal()?;
+    wait_until_equal(&members, TIMEOUT)?;
     ledger.check_all(&members)?;
     story.says(format_args!("{} writes, none lost", ledger.acknowledged()));
     Ok(())

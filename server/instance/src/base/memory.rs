@@ -135,6 +135,8 @@ pub fn load_limits(total: u64, unused: u64) -> LoadLimits {
     LoadLimits {
         key_bytes: (available / 3) as usize,
         keys_bytes: (available / 6).min(total.max(RECORD_BYTES_MAX as u64)) as usize,
+        // A buffer that grows is in memory twice, beside what the command loads.
+        reply_bytes: (free_bytes() / 4).max(available as usize / 32),
         room_bytes: (unused + total / 8) as usize,
     }
 }

@@ -219,10 +219,15 @@ pub(super) fn run_on(
         style: turn.style,
         random: &mut draw,
     };
-    let bytes_max = view.keys_load_bytes_max();
-    loading::within(bytes_max, || {
-        execute(spec, args, &mut draft, &mut env, reply);
-    })?;
+    let is_sort = matches!(spec.id, CommandId::Sort | CommandId::SortRo);
+    let bytes_max = if is_sort || spec.keys_in(args).nth(1).is_some() {
+        view.reply_bytes_max()
+    } else {
+        usize::MAX
+    };
+    let run = |reply: &mut Reply<'_>| execute(spec, args, &mut draft, &mut env, reply);
+    loading::within(view.keys_load_bytes_max(), || reply.within(bytes_max, run))?
+        .ok_or(LoadsTooMuch { bytes_max })?;
     let has_only_repeats = draft.has_only_repeats();
     draft.finish(&mut turn.effects);
     Ok(!turn.effects.is_empty() && !has_only_repeats)

@@ -27,6 +27,7 @@ impl Cells {
     pub fn limit_loads(&self, limits: LoadLimits) {
         self.loads.key_bytes.store(limits.key_bytes, Relaxed);
         self.loads.keys_bytes.store(limits.keys_bytes, Relaxed);
+        self.loads.reply_bytes.store(limits.reply_bytes, Relaxed);
         *self.loads.recent.lock() = Recent {
             room_bytes: Some(limits.room_bytes),
             ..Recent::default()
@@ -43,6 +44,12 @@ impl Cells {
     #[inline]
     pub fn keys_load_bytes_max(&self) -> usize {
         self.loads.keys_bytes.load(Relaxed)
+    }
+
+    /// Returns how large the reply to a command on several keys may be.
+    #[inline]
+    pub(crate) fn reply_bytes_max(&self) -> usize {
+        self.loads.reply_bytes.load(Relaxed)
     }
 
     /// Caches an object from the tree whose key is not in memory.

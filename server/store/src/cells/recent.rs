@@ -9,6 +9,7 @@ use tandem_lock::{Mutex, order};
 pub(super) struct Loads {
     pub(super) key_bytes: AtomicUsize,
     pub(super) keys_bytes: AtomicUsize,
+    pub(super) reply_bytes: AtomicUsize,
     pub(super) recent: Mutex<Recent, order::Innermost>,
 }
 
@@ -26,6 +27,7 @@ impl Default for Loads {
         Self {
             key_bytes: usize::MAX.into(),
             keys_bytes: usize::MAX.into(),
+            reply_bytes: usize::MAX.into(),
             recent: Mutex::default(),
         }
     }

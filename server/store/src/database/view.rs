@@ -165,6 +165,12 @@ impl LockedView<'_, '_> {
         self.locked.database.cells.keys_load_bytes_max()
     }
 
+    /// Returns how large the reply to a command on several keys may be.
+    #[inline]
+    pub fn reply_bytes_max(&self) -> usize {
+        self.locked.database.cells.reply_bytes_max()
+    }
+
     /// Fails if a draft that writes to this many keys would take too much memory.
     #[inline]
     pub fn admit_written_keys(&self, count: usize) -> Result<(), StoreError> {
