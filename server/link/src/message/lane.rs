@@ -23,6 +23,7 @@ impl Lane {
                 | kind::RESERVATIONS
                 | kind::CHAIN
                 | kind::BYE
+                | kind::LEVEL
                 | kind::AUDIT_QUESTION),
             ) => Self::Control,
             Some(&(kind::FULL_OUTLINE | kind::FULL_PART | kind::FULL_SLICE)) => Self::State,

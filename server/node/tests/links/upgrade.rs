@@ -74,6 +74,15 @@ async fn the_previous_release_behind_another_instance_is_awaited_by_name_and_acr
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_replica_learns_the_wait_from_its_primary() {
+    let directories = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
+    let [primary, replica] = start_group(&directories).await;
+    let _link = link_previous(&primary).await;
+    until("has heard of it", || replica.instance.level.is_waiting()).await;
+    assert_eq!(replica.instance.level.status(0).awaited, "127.0.0.1:1");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn every_copy_of_a_new_record_refuses_the_previous_release() {
     let directories = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let [primary, replica] = start_group(&directories).await;

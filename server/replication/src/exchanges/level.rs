@@ -1,6 +1,7 @@
 //! Gathers the signs of an upgrade for the [level](tandem_instance::level), and passes a wait on.
 
 use crate::state::shared::{PING_PERIOD, Shared};
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_instance::caller::Caller;
 use tandem_instance::level::CURRENT;
 use tandem_link::{Message, Version};
+use tandem_proto::ShardId;
 use tokio::sync::mpsc;
 use tokio::task::{JoinSet, block_in_place};
 use tokio::time::sleep;
@@ -60,9 +62,13 @@ pub(crate) async fn supervise(shared: Arc<Shared>) {
         }
     };
     let asking = async {
+        let mut known = BTreeSet::new();
         loop {
-            let _questions = ask_shards(&shared);
+            let mut questions = ask_shards(&shared, &known);
             sleep(SHARDS_PERIOD).await;
+            while let Some(answered) = questions.try_join_next() {
+                known.extend(answered.ok().flatten());
+            }
         }
     };
     tokio::join!(reviewing, asking);
@@ -99,18 +105,20 @@ fn review(shared: &Shared) {
     }
 }
 
-/// Asks the other shards for their level. They have no link to this one, but a partition can move to each.
-fn ask_shards(shared: &Arc<Shared>) -> JoinSet<()> {
+/// Asks other shards for their level: all during a wait, and otherwise those that are not `known` yet. They have no
+/// link to this one, but a partition can move to each. A task returns its shard if that has answered.
+fn ask_shards(shared: &Arc<Shared>, known: &BTreeSet<ShardId>) -> JoinSet<Option<ShardId>> {
     let instance = &shared.instance;
     let mut questions = JoinSet::new();
-    let is_needed = instance.is_writable() && instance.level.is_waiting();
-    let Some(layout) = instance.shards.layout().filter(|_| is_needed) else {
+    let Some(layout) = instance.shards.layout().filter(|_| instance.is_writable()) else {
         return questions;
     };
-    let shards = layout.assignment.map.shards.keys();
-    for shard in shards.filter(|shard| **shard != layout.assignment.shard) {
+    let is_needed = |shard: &ShardId| {
+        *shard != layout.assignment.shard && (instance.level.is_waiting() || !known.contains(shard))
+    };
+    for shard in layout.assignment.map.shards.keys().copied().filter(is_needed) {
         let (instance, name) = (Arc::clone(instance), format!("shard {shard}"));
-        let caller = instance.entrance_of(*shard).map(|at| Caller::new(at, None));
+        let caller = instance.entrance_of(shard).map(|at| Caller::new(at, None));
         questions.spawn(Box::pin(async move {
             if let Some(mut caller) = caller
                 && let Ok(Some(status)) = caller.status(&instance, SHARDS_PERIOD / 2).await
@@ -118,8 +126,10 @@ fn ask_shards(shared: &Arc<Shared>) -> JoinSet<()> {
                 instance
                     .level
                     .note_site(name, status.level.as_deref(), uptime_ms());
+                Some(shard)
             } else {
                 instance.level.note_absence(&name, uptime_ms());
+                None
             }
         }));
     }
