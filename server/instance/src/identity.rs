@@ -162,6 +162,9 @@ pub struct Meta {
     /// Whether a full resync has discarded data and is not complete. The instance cannot be
     /// promoted.
     pub unfinished_resync: bool,
+    /// Whether it began without data, and has not received all that its primary had then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unfinished_copy: bool,
     /// The source whose data is to replace all local data, after `REPLICAOF` with `FORCE`. Until it has, the instance
     /// serves no data.
     #[serde(default, skip_serializing_if = "Option::is_none")]

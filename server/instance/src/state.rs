@@ -155,8 +155,8 @@ impl Instance {
         let routing = Routing::resume(meta.instance_id.clone(), meta.route.clone());
         let listed = config.sync_voters.clone();
         let instance = Arc::new(Self {
-            // Only the operator sets this port.
             level: Level::default(),
+            // Only the operator sets this port.
             tenure: SharedTenure::new(config.rw_port.is_some()),
             expects_failover: AtomicBool::new(config.rw_port.is_some()),
             freshness: Freshness::default(),
@@ -177,7 +177,7 @@ impl Instance {
             config: RwLock::new(config),
             started: Instant::now(),
             import: Import::default(),
-            first_copy: FirstCopy::default(),
+            first_copy: FirstCopy::resume(meta.unfinished_copy),
             succession: Succession::default(),
             clock,
             pressure: Pressure::default(),
@@ -482,6 +482,7 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         databases: Vec::new(),
         lost_databases: std::collections::BTreeSet::new(),
         unfinished_resync: false,
+        unfinished_copy: false,
         discards_for: None,
         may_evict: store.selectable().all(|one| one.cells.keys() == 0),
         level: level::CURRENT,

@@ -135,6 +135,10 @@ impl Scheduler<'_> {
             }
         }
         server.refresh_link_health();
+        if server.instance.first_copy.is_begun() {
+            server.instance.review_first_copy();
+            server.wake_workers();
+        }
         confirm_claims(server);
         crate::import::control::review(server);
         server.tracker.evict(EVICTED_PER_ROUND);

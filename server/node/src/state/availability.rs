@@ -160,9 +160,5 @@ impl Server {
         let needed = if lag.is_zero() { 0 } else { needed };
         tuning.replicas_needed.store(needed, Ordering::Relaxed);
         tuning.is_stale.store(stale, Ordering::Relaxed);
-        if self.instance.first_copy.is_begun() {
-            self.instance.review_first_copy();
-            self.wake_workers();
-        }
     }
 }

@@ -113,13 +113,20 @@ fn a_new_replica_shows_no_part_of_the_history() {
         client.integer(&["EVAL", fill, "0", &round.to_string()]);
     }
     client.integer(&["DEL", "revoked"]);
-    let replica = Site::start(&["--replicaof", "127.0.0.1", &primary.port.to_string()]);
-    let mut reader = replica.client();
-    until("the replica has all keys", || {
-        assert!(!reader.line("GET revoked").contains("token"));
-        let count = reader.call(&["DBSIZE"]).as_integer();
-        assert!(matches!(count, None | Some(0 | 30_000)), "{count:?}");
-        count == Some(30_000)
+    let follow =
+        |source: &Site| Site::start(&["--replicaof", "127.0.0.1", &source.port.to_string()]);
+    let mut replica = follow(&primary);
+    let chained = follow(&replica);
+    replica.restart();
+    let mut readers = [replica.client(), chained.client()];
+    until("the replicas have all keys", || {
+        let counts = readers.each_mut().map(|reader| {
+            assert!(!reader.line("GET revoked").contains("token"));
+            let count = reader.call(&["DBSIZE"]).as_integer();
+            assert!(matches!(count, None | Some(0 | 30_000)), "{count:?}");
+            count
+        });
+        counts == [Some(30_000); 2]
     });
 }
 

@@ -116,7 +116,14 @@ fn ask_shards(shared: &Arc<Shared>, known: &BTreeSet<ShardId>) -> JoinSet<Option
     let is_needed = |shard: &ShardId| {
         *shard != layout.assignment.shard && (instance.level.is_waiting() || !known.contains(shard))
     };
-    for shard in layout.assignment.map.shards.keys().copied().filter(is_needed) {
+    for shard in layout
+        .assignment
+        .map
+        .shards
+        .keys()
+        .copied()
+        .filter(is_needed)
+    {
         let (instance, name) = (Arc::clone(instance), format!("shard {shard}"));
         let caller = instance.entrance_of(shard).map(|at| Caller::new(at, None));
         questions.spawn(Box::pin(async move {

@@ -188,7 +188,7 @@ async fn session(
     }
     let mut lendable = None;
     let socket = if upstream.wanted.kind == LinkKind::Replica {
-        shared.instance.await_first_copy(&agreed.welcome);
+        tokio::task::block_in_place(|| shared.instance.await_first_copy(&agreed.welcome));
         let socket = Arc::new(SharedSocket::new(socket).map_err(WireError::from)?);
         lendable = Some(Arc::clone(&socket));
         Either::Left(SharedStream(socket))

@@ -212,6 +212,10 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
     let failed =
         |error: &dyn std::error::Error| Refusal::new(RefuseCode::Failed, error.to_string());
     remember_as_source(instance, hello, &decision).map_err(|error| failed(&error))?;
+    if hello.kind == LinkKind::Replica && instance.awaits_first_copy() {
+        let text = "the source is a new replica, and has not received its own data yet";
+        return Err(Refusal::new(RefuseCode::Busy, text));
+    }
     if shared.receivers.lock().len() >= RECEIVERS_MAX {
         let text = format!("{RECEIVERS_MAX} receivers are served already; chain some of them");
         return Err(Refusal::new(RefuseCode::Busy, text));
