@@ -71,8 +71,8 @@ pub(crate) fn run(server: &Arc<Server>) {
     }
 }
 
-/// Confirms claims to strings without waiting for the next second, because their patches accumulate meanwhile.
-fn confirm_claims(server: &Server) {
+/// Confirms takeovers of strings without waiting for the next second, because their patches accumulate meanwhile.
+fn confirm_takeovers(server: &Server) {
     let mut awaited = BTreeSet::new();
     for database in server.instance.store.opened() {
         if database.take_owed_confirmation() {
@@ -139,7 +139,7 @@ impl Scheduler<'_> {
             server.instance.review_first_copy();
             server.wake_workers();
         }
-        confirm_claims(server);
+        confirm_takeovers(server);
         crate::import::control::review(server);
         server.tracker.evict(EVICTED_PER_ROUND);
         // If this primary may have been replaced, the new one may have extended the expiry of these keys.
