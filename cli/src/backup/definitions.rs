@@ -87,10 +87,10 @@ impl Definitions {
         self.add_edits(header);
     }
 
-    /// Compares the users themselves, because their checksum depends on the release that has written it.
+    /// Whether a function has changed, or a user that may have lost access. Leaving out a new user grants nothing.
     fn differ_from(&self, header: &Header) -> bool {
         let users = header.changed_users.as_ref();
-        header.functions != self.functions || users.is_some_and(|it| *it != self.users)
+        header.functions != self.functions || users.is_some_and(|it| !self.users.remain_in(it))
     }
 
     /// Takes the edits of a chunk. Those of another master can arrive after the moment.

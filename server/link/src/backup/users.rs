@@ -68,6 +68,11 @@ impl SavedUsers {
         self.0.is_empty()
     }
 
+    /// Whether `later` has all these users, with the same rules.
+    pub fn remain_in(&self, later: &Self) -> bool {
+        (self.0.iter()).all(|(name, rules)| later.0.get(name) == Some(rules))
+    }
+
     /// Iterates over the names, each with its rules.
     pub fn entries(&self) -> impl Iterator<Item = (&str, Vec<&[u8]>)> {
         let all = self.0.iter();
