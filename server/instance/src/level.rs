@@ -5,7 +5,7 @@
 //! ```
 //!
 //! An instance that meets the previous release, or misses another instance while it waits, expects that release for
-//! another [`EXPECTED_MS`]. It tells its links, other shards and other clusters for whom and how long, so the wait
+//! another `EXPECTED_MS`. It tells its links, other shards and other clusters for whom and how long, so the wait
 //! spreads through the data set. Each step takes a second off, so that a circle cannot keep itself waiting.
 //!
 //! A database's first new record follows a [mark](Mark::Level), from which all its copies learn it. A source with the

@@ -36,8 +36,8 @@ fn the_moments_between_the_archivers_own_backups_stay_restorable() -> Result<()>
     let (server, store) = (Server::start(&[])?, Store::new()?);
     let at = server.instance();
     let output = server.directory().join("archiver");
-    let _archiver = ServerProcess::spawn(&mut store.command(at, "archive --keep 1")?, &output)?;
     let (mut moments, mut swapped) = (Vec::new(), moment());
+    let _archiver = ServerProcess::spawn(&mut store.command(at, "archive --keep 1")?, &output)?;
     for _ in 0..4 {
         wait_for_archive(at, swapped)?;
         ask::<()>(at, "INCR n")?;

@@ -152,19 +152,19 @@ fn scripts_functions_users_and_client_names_have_limits() {
             format!("#!lua name=l{n}\nredis.register_function('f{n}', function() end) --{padding}");
         ["FUNCTION", "LOAD", &code].map(String::from)
     };
-    for n in 0..7 {
+    for n in 0..11 {
         client.text(&script(n));
         client.text(&library(n));
     }
-    client.fails_saying(&script(7), "SCRIPT FLUSH");
+    client.fails_saying(&script(11), "SCRIPT FLUSH");
     client.text(&script(0));
     client.ok(&["SCRIPT", "FLUSH"]);
-    client.text(&script(7));
-    client.fails_saying(&library(7), "FUNCTION DELETE");
+    client.text(&script(11));
+    client.fails_saying(&library(11), "FUNCTION DELETE");
     client.ok(&["FUNCTION", "DELETE", "l0"]);
-    client.text(&library(7));
+    client.text(&library(11));
 
-    let pattern = format!("~{}", padding.repeat(8));
+    let pattern = format!("~{}", padding.repeat(12));
     client.fails_saying(&["ACL", "SETUSER", "large", &pattern], "ACL DELUSER");
     let rules = [&["ACL", "SETUSER", "many"][..], &vec!["on"; 20_001]].concat();
     client.fails_saying(&rules, "at most 20000 rules");
