@@ -9,6 +9,8 @@
 //!
 //! `TANDEM_MODEL_DEPTH=1` adds an election to each scenario, and 2 also separates all messages.
 
+mod pairs;
+
 use super::campaign::Campaign;
 use super::standing::VoterState;
 use super::steering::Steering;
@@ -136,11 +138,30 @@ impl State {
         Ballot {
             id: NAMES[at].into(),
             synced: node.standing.synced,
+            is_doubtful: node.standing.is_doubtful,
             is_complete: true,
             has_records: node.has_write,
             charter: node.standing.charter.clone().map(Box::new),
             ..Ballot::default()
         }
+    }
+
+    /// Makes a set promise the next term, and returns it. The claim gives each command an epoch of its own.
+    fn seal(&mut self, set: Set, authority: Authority) -> Option<Term> {
+        let promises = set.members().map(|it| self.nodes[it].standing.promised);
+        let mut epoch = promises.max()?.epoch.next();
+        if authority != Authority::Election {
+            epoch = epoch.max(self.claim_epoch.next());
+            self.claim_epoch = epoch;
+        }
+        let term = Term { epoch, round: 0 };
+        for voter in set.members() {
+            let node = self.node(voter);
+            node.standing.promised = term;
+            node.standing.voters = None;
+            node.leader = None;
+        }
+        Some(term)
     }
 
     fn follow(&mut self, from: usize, to: usize) -> Option<Term> {
@@ -161,6 +182,7 @@ impl State {
         let has_write = self.nodes[from].has_write;
         self.node(to).has_write = has_write;
         self.node(to).standing.synced = term;
+        self.node(to).standing.is_doubtful = false;
         let leader = self.node(from).leader.as_mut()?;
         leader.voted.add(to);
         if has_write {
@@ -268,19 +290,7 @@ impl Scenario {
 
     fn elect(&self, state: &mut State, at: usize, set: Set, authority: Authority) -> Option<()> {
         let (mandate, has_write) = self.count(state, at, set, authority)?;
-        let promises = set.members().map(|it| state.nodes[it].standing.promised);
-        let mut epoch = promises.max()?.epoch.next();
-        if authority == Authority::Appointment {
-            epoch = epoch.max(state.claim_epoch.next());
-            state.claim_epoch = epoch;
-        }
-        let term = Term { epoch, round: 0 };
-        for voter in set.members() {
-            let node = state.node(voter);
-            node.standing.promised = term;
-            node.standing.voters = None;
-            node.leader = None;
-        }
+        let term = state.seal(set, authority)?;
         state.node(at).has_write = has_write;
         self.lead(state, at, term, mandate)
     }
@@ -308,6 +318,7 @@ impl Scenario {
         }
         node.standing.promised = term;
         node.standing.synced = term;
+        node.standing.is_doubtful = false;
         node.standing.is_member = true;
         node.leader = Some(Leader {
             steering,
