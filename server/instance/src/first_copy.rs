@@ -5,6 +5,7 @@
 
 use crate::base::machine::now;
 use crate::first_copy_state::Goal;
+use crate::held::holds_all;
 use crate::identity::StoredRole;
 use crate::state::Instance;
 use std::sync::atomic::Ordering;
@@ -12,7 +13,6 @@ use std::time::Duration;
 use tandem_link::Frontier;
 use tandem_link::freshness::Scope;
 use tandem_link::message::{Verdict, Welcome};
-use tandem_proto::StoredDatabase;
 
 impl Instance {
     fn is_blank(&self) -> bool {
@@ -58,15 +58,12 @@ impl Instance {
     /// Returns for how long this replica has been receiving its first copy, if that is not complete.
     pub fn time_in_first_copy(&self) -> Option<Duration> {
         let goal = self.first_copy.goal.lock().clone()?;
-        let (meta, now) = (self.meta(), now());
+        let meta = self.meta();
+        let now = now();
         let elapsed_ms = now.since(goal.begun_ms);
-        let holds = |(number, records): &(StoredDatabase, Frontier)| {
-            let held = self.store.get(*number).map(|it| Frontier::of(it));
-            held.unwrap_or_default().lacks(records) == 0
-        };
         // The primary may have dropped some of those records, as it does with a partition that has left.
         let age_ms = (self.freshness).with_table(|it| it.age_ms(Scope::All, meta.server_id, now));
-        let is_complete = goal.records.is_some_and(|it| it.iter().all(holds))
+        let is_complete = goal.records.is_some_and(|it| holds_all(&self.store, &it))
             || age_ms.is_some_and(|it| it < elapsed_ms);
         (meta.role == StoredRole::Replica && !is_complete)
             .then(|| Duration::from_millis(elapsed_ms))

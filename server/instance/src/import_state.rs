@@ -1,5 +1,6 @@
 //! The state of an import: the marker that all instances of the data set see, and the thread on one of them.
 
+use crate::held::holds_all;
 use crate::identity::Target;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -89,11 +90,7 @@ impl Marker {
                 "the import from {source} is incomplete; see import_state in INFO on the primary"
             ));
         }
-        let has = |(number, loaded): &(StoredDatabase, Frontier)| {
-            let held = store.get(*number).map(|database| Frontier::of(database));
-            held.unwrap_or_default().lacks(loaded) == 0
-        };
-        (!self.loaded.iter().all(has))
+        (!holds_all(store, &self.loaded))
             .then(|| format!("it has not received all data that was imported from {source}"))
     }
 }

@@ -27,6 +27,7 @@ mod first_copy;
 pub mod first_copy_state;
 pub mod freshness;
 mod group_lag;
+mod held;
 mod home;
 pub mod identity;
 pub mod import_state;

@@ -41,16 +41,20 @@ pub(super) fn is_too_stale(server: &Server, spec: &CommandSpec) -> bool {
     server.is_stale() && !spec.flags.contains(Flags::STALE)
 }
 
+/// Whether a command has to be kept from partial data. Writes have a refusal of their own.
+pub(super) fn needs_whole_data(request: Request<'_>) -> bool {
+    let spec = request.spec();
+    let reads = spec.shows_data(request.args) && !spec.flags.contains(Flags::STALE);
+    (reads || spec.runs_script()) && !spec.is_write()
+}
+
 /// Refuses a command that would show the data of an import from Redis while a part of it is missing.
 #[inline]
 pub(super) fn check_imported(server: &Server, request: Request<'_>) -> Result<(), Refusal> {
     if !server.instance.import.lacks_data() {
         return Ok(());
     }
-    let spec = request.spec();
-    let reads = spec.shows_data(request.args) && !spec.flags.contains(Flags::STALE);
-    // Writes have a refusal of their own.
-    if (reads || spec.runs_script()) && !spec.is_write() {
+    if needs_whole_data(request) {
         return Err(Refusal::fixed(
             Code::Loading,
             "the import from Redis is incomplete; see import_state in INFO on the primary",

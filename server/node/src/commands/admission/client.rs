@@ -3,6 +3,7 @@
 use super::caller::Caller;
 use super::checks::{
     check_atomic_write, check_imported, check_key_sizes, is_too_stale, is_well_formed,
+    needs_whole_data,
 };
 use super::denial::Denial;
 use super::{majority, pause, stale_writes, throttling};
@@ -191,9 +192,7 @@ fn check_return(server: &Server, spec: &CommandSpec) -> Result<(), Denial> {
 fn check_first_copy(server: &Server, request: Request<'_>) -> Result<(), Denial> {
     /// Most copies from the log are over before clients get an error.
     const DELAY_MAX: Duration = Duration::from_secs(2);
-    let spec = request.spec();
-    let reads = spec.shows_data(request.args) && !spec.flags.contains(Flags::STALE);
-    if !(reads || spec.runs_script()) || spec.is_write() {
+    if !needs_whole_data(request) {
         return Ok(());
     }
     match server.instance.time_in_first_copy() {
