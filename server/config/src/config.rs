@@ -110,7 +110,7 @@ pub struct Config {
     /// Values that `CONFIG SET` gave to keys that tune encodings in Redis. Only `CONFIG GET` reads them.
     pub hints: std::collections::BTreeMap<String, String>,
     /// When the log is synced.
-    pub appendfsync: AppendFsync,
+    pub appendfsync: Option<AppendFsync>,
     /// Size at which a new log file begins, in bytes.
     pub binlog_file_size: u64,
     /// Age in days after which a log file may be purged even if there are fewer than
@@ -349,7 +349,7 @@ impl Default for Config {
             maxmemory: 0,
             hints: std::collections::BTreeMap::new(),
             eviction: crate::Eviction::default(),
-            appendfsync: AppendFsync::EverySec,
+            appendfsync: None,
             binlog_file_size: 100 * MIB,
             expire_logs_days: 7,
             expire_logs_nums: 10,

@@ -1,5 +1,6 @@
 //! Applies a setting to a configuration, and implements `CONFIG SET` and `CONFIG GET`.
 
+use crate::choices::AppendFsync;
 use crate::error::{ConfigError, Origin, SetError};
 use crate::ignored::{Foreign, Treatment};
 use crate::keys::{self, Change, Key, Read};
@@ -35,6 +36,15 @@ impl Config {
         }
     }
 
+    /// Returns when the log is synced. By default, only a cache acknowledges a write before that.
+    pub fn fsync_policy(&self) -> AppendFsync {
+        match (self.appendfsync, self.eviction.policy.order()) {
+            (Some(chosen), _) => chosen,
+            (None, Some(_)) => AppendFsync::EverySec,
+            (None, None) => AppendFsync::Always,
+        }
+    }
+
     fn shown_foreign(&self, foreign: &Foreign) -> Option<String> {
         let hint = self.hints.get(&foreign.current_name()).cloned();
         hint.or_else(|| foreign.shown.map(str::to_owned))
@@ -49,6 +59,16 @@ impl Config {
         }
     }
 
+    /// Tools know only the values of Redis, so they are told what `auto` amounts to.
+    fn shown_in_effect(&self, key: &Key) -> String {
+        if key.name != "appendfsync" {
+            return self.shown(key);
+        }
+        let mut resolved = self.clone();
+        resolved.appendfsync = Some(self.fsync_policy());
+        resolved.shown(key)
+    }
+
     /// Returns keys that match a glob, with their values. Alternative names count as separate keys,
     /// as in Redis.
     pub fn matching(&self, pattern: &[u8]) -> Vec<(&'static str, String)> {
@@ -56,7 +76,7 @@ impl Config {
         let own = keys::all().flat_map(|key| key.spellings().map(move |name| (name, key)));
         let own = own
             .filter(|(name, _)| matches(name))
-            .map(|(name, key)| (name, self.shown(key)));
+            .map(|(name, key)| (name, self.shown_in_effect(key)));
         let foreign = ignored::all()
             .filter(|foreign| matches(foreign.name))
             .filter_map(|foreign| Some((foreign.name, self.shown_foreign(&foreign)?)));

@@ -126,7 +126,7 @@ fn a_redis_file_is_read() {
             .map(|ip| BindAddress::parse(ip).unwrap())
             .to_vec(),
         requirepass: Secret::new("a b\"#"),
-        appendfsync: AppendFsync::Always,
+        appendfsync: Some(AppendFsync::Always),
         maxmemory: 512 << 20,
         timeout: Some(Duration::from_secs(30)),
         replicaof: Some(address("10.0.0.1", 6380)),
@@ -441,7 +441,7 @@ fn config_set_changes_all_or_nothing() {
     assert_eq!(
         error,
         "CONFIG SET failed (possibly related to argument 'appendfsync') - `appendfsync` cannot be `x`; \
-         give one of always, everysec, no"
+         give one of always, everysec, no, auto"
     );
     assert_eq!(config, before);
 

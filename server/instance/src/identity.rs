@@ -389,7 +389,7 @@ impl MetaFile {
 
     /// Replaces the stored identity atomically.
     pub fn store(&self, meta: &Meta) -> io::Result<()> {
-        self.disk.replace(&self.path, &checked_json::encode(meta)?)
+        checked_json::store(&*self.disk, &[&self.path], meta)
     }
 
     /// Writes the file again unless it has this identity.

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::{AppendFsync, BootRole};
 use tandem_link::quorum::{Gate, call_timeout_for};
+use tandem_link::role::Role;
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{QuorumStatus, Term};
 
@@ -24,6 +25,16 @@ impl Instance {
     /// Whether an operator runs this instance in quorum mode.
     pub fn is_managed_voter(&self) -> bool {
         self.is_managed() && self.quorum.has_promised() && !self.has_listed_voters()
+    }
+
+    /// Whether it calls itself the primary to clients and load balancers. Where another instance may have taken its
+    /// place, a stored role is not enough for that.
+    pub fn acts_as_primary(&self) -> bool {
+        match self.role.role() {
+            Role::Writing | Role::Leading(_) | Role::Committing(_) => true,
+            Role::Suspended => !self.quorum.has_promised() && !self.is_managed(),
+            Role::Waiting | Role::Replica | Role::Elected(_) | Role::Yielding => false,
+        }
     }
 
     /// Returns the ids of the other instances of the group whose addresses are known.
@@ -96,7 +107,7 @@ impl Instance {
 
     /// Passes `appendfsync` to the quorum.
     pub fn apply_fsync_policy(&self) {
-        let is_durable = self.config.read().appendfsync == AppendFsync::Always;
+        let is_durable = self.config.read().fsync_policy() == AppendFsync::Always;
         if let Err(error) = self.quorum.set_durable(is_durable) {
             let error = &error as &dyn std::error::Error;
             tracing::error!(error, "writes still wait for syncs");

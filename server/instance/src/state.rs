@@ -38,7 +38,7 @@ use tandem_merge::Concurrency;
 use tandem_merge::stamp::ms_of;
 use tandem_proto::{Epoch, ServerId, StoredDatabase};
 use tandem_store::reserve::Reserve;
-use tandem_store::{Database, Store, StoreError};
+use tandem_store::{Database, Lsn, Store, StoreError};
 
 /// Identity and data of a server process.
 pub struct Instance {
@@ -240,11 +240,12 @@ impl Instance {
         self.role.is_writable()
     }
 
-    /// Wakes the tasks that send new log, and the thread that syncs it if there is much.
+    /// Wakes the tasks that send new log, and the threads that make it durable.
     pub fn announce_log(&self) {
         self.logs.written.announce();
         self.logs.readable.announce();
-        self.syncer.note_growth(&self.store);
+        self.syncer
+            .note_growth(&self.store, self.quorum.is_durable());
     }
 
     /// Whether other groups write to the data set.
@@ -429,7 +430,12 @@ impl Instance {
     /// Stores the state of the clock and which files exist, if that has changed. To be called once a second.
     pub fn persist_state(&self) -> io::Result<()> {
         let clock = self.clock.stored();
-        let databases: Vec<StoredDatabase> = self.store.opened().map(|one| one.number).collect();
+        // Until its first sync, a power loss can take all files of a database.
+        let lasting = self
+            .store
+            .opened()
+            .filter(|one| one.log.synced() > Lsn::ZERO);
+        let databases: Vec<StoredDatabase> = lasting.map(|one| one.number).collect();
         let has_promised = self.quorum.has_promised();
         let meta = self.meta.upgradable_read();
         let is_near = meta.clock.as_ref().is_some_and(|kept| kept.is_near(&clock));

@@ -124,6 +124,17 @@ pub enum Message<'a> {
         /// [`PackedRecords`].
         packed: &'a [u8],
     },
+    /// A record of a joint write. The parts follow each other in order of their databases, and take effect together.
+    Part {
+        /// Number of the database.
+        database: StoredDatabase,
+        /// LSN in the source's log after the record.
+        lsn: Lsn,
+        /// Whether no other part follows.
+        is_last: bool,
+        /// The record.
+        record: &'a [u8],
+    },
     /// Position of the source, for computing the lag and for acknowledging records that were filtered out.
     Head {
         /// Number of the database.

@@ -39,6 +39,7 @@ mod state;
 mod steering;
 mod step_down;
 mod tally;
+mod voter;
 
 pub use barrier::{Barrier, Passage};
 pub(crate) use candidacy::ballot_timeout_for;

@@ -105,6 +105,12 @@ order! {
     Reservations,
     /// A source's record of one receiver.
     Progress,
+    /// Held during a round of the ring.
+    Ring,
+    /// Held while the parts of a joint write are appended.
+    Joint,
+    /// The files of the ring, or its list of logs.
+    Laps,
     /// Held while a log is synced.
     LogSync,
     /// Held while a log is written.

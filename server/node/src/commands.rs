@@ -43,7 +43,6 @@ mod latency;
 mod long_read;
 mod memory;
 mod migrate;
-mod moving;
 mod pattern_delete;
 mod pubsub;
 mod quorum;
@@ -160,6 +159,7 @@ fn admit_and_run(
     };
     let request = Request::new(spec, args);
     context.session.activity.last_command = Some(request.named);
+    let needed_commit = context.session.awaited.needs_commit;
     admit(context, &mut Client, request)?;
 
     let session = &mut *context.session;
@@ -175,6 +175,9 @@ fn admit_and_run(
     let step = request.in_database(session.database);
     let start = reply.written().len();
     let flow = dispatch(context, step, reply);
+    if !needed_commit && matches!(flow, Flow::Next) && confirm::has_read_committed(context, step) {
+        context.session.awaited.needs_commit = false;
+    }
     if matches!(flow, Flow::RetryAfter(_)) {
         context.session.postpone_command();
     } else {
@@ -226,7 +229,6 @@ fn deny(
     context.session.awaited.detached = None;
     context.session.awaited.search = None;
     migrate::abandon(context.session, reply, start);
-    moving::abandon(context.session, reply, start);
     ControlFlow::Continue(flow)
 }
 
@@ -266,8 +268,6 @@ fn dispatch(context: &mut Context<'_>, step: Step<'_>, reply: &mut Reply<'_>) ->
         blocking::run(context, step, reply)
     } else if detached::may_be_long(step) {
         detached::run(context, step, reply)
-    } else if step.spec.id == CommandId::Move && moving::applies(context) {
-        moving::run(context, step, reply)
     } else if step.spec.mode == Mode::Data {
         data::run(context, step, reply).map(|()| Flow::Next)
     } else {

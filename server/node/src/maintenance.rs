@@ -16,6 +16,7 @@ pub(crate) mod scrub;
 pub(crate) mod site_lag;
 pub(crate) mod standby;
 mod sweep;
+pub(crate) mod syncing;
 mod throttle;
 pub(crate) mod time_index;
 pub mod trim;

@@ -204,7 +204,7 @@ pub(crate) fn inherit(server: &Server, reply: &Value) -> Result<()> {
     merge(server, &theirs)?;
     let system = instance.store.open_stored(SYSTEM)?;
     let durable_before = system.log.durable();
-    let durable = system.sync()?;
+    let durable = system.make_durable()?;
     if durable > durable_before {
         instance.logs.announce_durable();
     }
@@ -322,7 +322,7 @@ fn add_scripts(server: &Server) -> Result<Remainder, StoreError> {
     applied.scripts.extend(bodies.into_keys());
     if receipt.is_some() {
         system.flush_all()?;
-        server.log_grew();
+        server.instance.announce_log();
     }
     Ok(if is_stamping {
         Remainder::Stamps
@@ -440,7 +440,7 @@ fn update(
     drop(locked);
     if new != old {
         system.flush_all()?;
-        server.log_grew();
+        server.instance.announce_log();
         server.frontend.users.load_stored(instance)?;
     }
     let effect = apply(server, &new, &mut applied);

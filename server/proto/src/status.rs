@@ -85,7 +85,7 @@ pub struct InstanceStatus {
     pub reservations: Vec<ReservationStatus>,
     /// Server ids of the members, from `TANDEM MEMBERS` or the configuration.
     pub members: Vec<ServerId>,
-    /// Milliseconds since the last completed fsync of any log. Reveals a hung disk.
+    /// Milliseconds for which the oldest fsync of a log has been running; 0 if none is. Reveals a hung disk.
     pub last_sync_age_ms: u64,
     /// Whether a failed fsync poisoned a database (writes are refused until restart).
     pub poisoned: bool,

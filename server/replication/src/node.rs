@@ -34,7 +34,7 @@ pub trait Node: Send + Sync {
     fn pause_data(self: Arc<Self>) -> CommandPause;
 
     /// Blocks until the commands that began before a pause have ended. Returns false after the timeout.
-    fn await_paused(&self, timeout: Duration) -> bool;
+    fn await_commands(&self, timeout: Duration) -> bool;
 
     /// Makes all I/O threads check their waiting replies.
     fn wake_workers(&self);
@@ -44,9 +44,6 @@ pub trait Node: Send + Sync {
 
     /// Does the same, and stores the route.
     fn rerouted(&self);
-
-    /// Announces local writes, and syncs them for `appendfsync always`.
-    fn log_grew(&self);
 }
 
 impl dyn Node {

@@ -7,7 +7,8 @@
 //!
 //! A full disk accepts the beginning of a write and refuses the rest. A failed sync drops its data, like a kernel that
 //! marks failed pages clean. `create` and `replace` are durable at once. A removal becomes durable with the next of
-//! these, or when the directory is synced.
+//! these, or when the directory is synced. A file that was created without a sync may vanish until its directory is
+//! synced, together with those that were created after it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -48,6 +49,8 @@ struct State {
     files: BTreeMap<PathBuf, Arc<Mutex<Body>>>,
     /// Removed, but not durably yet.
     removed: BTreeMap<PathBuf, Arc<Mutex<Body>>>,
+    /// Created, but not durably yet; oldest first.
+    unnamed: Vec<PathBuf>,
     /// Limit on the total size of all files.
     capacity_bytes: Option<usize>,
     /// No new file can be opened.
@@ -267,6 +270,12 @@ impl SimDisk {
                 state.files.entry(path).or_insert(body);
             }
         }
+        let unnamed = std::mem::take(&mut state.unnamed);
+        if !unnamed.is_empty() {
+            for path in &unnamed[below(unnamed.len() + 1)..] {
+                state.files.remove(path);
+            }
+        }
         for body in state.files.values() {
             let mut body = lock(body);
             let unsynced = std::mem::take(&mut body.unsynced);
@@ -411,6 +420,15 @@ impl Disk for SimDisk {
         }))
     }
 
+    fn create_unsynced(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let is_new = self.body(path).is_none();
+        let file = self.create(path)?;
+        self.state()
+            .unnamed
+            .extend(is_new.then(|| path.to_path_buf()));
+        Ok(file)
+    }
+
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         let body = self.body(path).ok_or_else(|| missing(path))?;
         Ok(Arc::new(SimFile {
@@ -449,6 +467,9 @@ impl Disk for SimDisk {
         state
             .removed
             .retain(|path, _| path.parent() != Some(directory));
+        state
+            .unnamed
+            .retain(|path| path.parent() != Some(directory));
         Ok(())
     }
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::disk::{Disk, RealDisk};
+use crate::disk::{Disk, RealDisk, temporary_of};
 
 const OPENING: &str = "{\n  \"checksum\": \"";
 
@@ -39,9 +39,35 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     serde_json::from_slice(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
+/// Returns the replacement of a file, if a crash has left a whole one under its temporary name.
+fn read_replacement(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>> {
+    let is_intact = |bytes: &Vec<u8>| {
+        let parts = bytes.split_at_checked(head_of(&[]).len());
+        parts.is_some_and(|(head, rest)| head == head_of(rest).as_bytes())
+    };
+    Ok(disk.read(&temporary_of(path))?.filter(is_intact))
+}
+
 /// Reads a file. Returns `None` if it does not exist.
 pub fn load<T: DeserializeOwned>(disk: &dyn Disk, path: &Path) -> io::Result<Option<T>> {
-    disk.read(path)?.map(|bytes| decode(&bytes)).transpose()
+    let bytes = match read_replacement(disk, path)? {
+        None => disk.read(path)?,
+        replacement => replacement,
+    };
+    bytes.map(|bytes| decode(&bytes)).transpose()
+}
+
+/// Replaces files of one directory with an object, atomically and durably. That takes the time of one sync.
+pub fn store(disk: &dyn Disk, paths: &[&Path], value: &impl Serialize) -> io::Result<()> {
+    for path in paths {
+        // It may be the only file with the last value, and the next one is written under its name.
+        if read_replacement(disk, path)?.is_some() {
+            let temporary = temporary_of(path);
+            disk.open(&temporary)?.sync()?;
+            disk.rename(&temporary, path)?;
+        }
+    }
+    disk.replace_checked(paths, &encode(value)?)
 }
 
 /// Replaces a file without syncing it, for state whose loss only repeats work.
@@ -55,7 +81,7 @@ pub fn mend(disk: &dyn Disk, path: &Path, value: &impl Serialize) -> io::Result<
     if disk.read(path).is_ok_and(|it| it.as_ref() == Some(&bytes)) {
         return Ok(false);
     }
-    disk.replace(path, &bytes).map(|()| true)
+    store(disk, &[path], value).map(|()| true)
 }
 
 #[cfg(test)]
@@ -77,6 +103,23 @@ mod tests {
                 assert_eq!(read["epoch"], 17, "bit {bit}");
             }
         }
+    }
+
+    #[test]
+    fn a_replacement_that_a_crash_has_left_counts_only_if_it_is_whole() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("state.json");
+        let epoch = || load::<Value>(&RealDisk, &path).unwrap().unwrap()["epoch"].clone();
+        let put = |epoch: u8| store(&RealDisk, &[&path], &serde_json::json!({"epoch": epoch}));
+        put(1).unwrap();
+        let next = encode(&serde_json::json!({"epoch": 2})).unwrap();
+        for length in 0..=next.len() {
+            std::fs::write(temporary_of(&path), &next[..length]).unwrap();
+            assert_eq!(epoch(), if length < next.len() { 1 } else { 2 });
+        }
+        put(3).unwrap();
+        assert_eq!(epoch(), 3);
+        assert!(!temporary_of(&path).exists());
     }
 
     #[test]

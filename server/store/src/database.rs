@@ -18,6 +18,7 @@ mod empty;
 mod evict_keys;
 mod forget;
 mod heir;
+mod joint;
 mod journal;
 mod key;
 mod keyspace;
@@ -31,6 +32,7 @@ mod remnant;
 mod remove_in_batches;
 mod renewed;
 mod renumber;
+mod restore;
 mod rewind;
 mod scrub;
 mod sending;
@@ -52,6 +54,7 @@ pub use begin::{Repair, is_blank};
 pub use detached::{DetachedKeys, KeyVersion};
 pub use due_on_disk::Garbage;
 pub use forget::{Dropped, Ended, Found};
+pub use joint::Part;
 pub use key::{Access, KeyView, LockedKey};
 pub(crate) use keyspace::digest_object;
 pub use locked::Locked;
@@ -69,7 +72,7 @@ use crate::conflicts::ConflictJournal;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::LogError;
-use crate::log::{Frame, Log, Position, Tail};
+use crate::log::{Frame, Joining, Log, Position, Ring, Tail};
 use crate::logged_merges::LoggedMerges;
 use crate::lsn::{AtomicLsn, Lsn};
 use crate::numbering::Numberings;
@@ -82,8 +85,8 @@ use crate::tree::{Engine, Tree};
 use crate::unsaved::Unsaved;
 use crossbeam_utils::atomic::AtomicCell;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_lock::{Mutex, MutexGuard, order};
 use tandem_merge::{Clock, Context, Dot, History, Origin, OriginIndex, Stamp};
@@ -107,6 +110,8 @@ pub struct Options {
     pub repair: Repair,
     /// Longest wait of a checkpoint for a majority to have its records.
     pub commit_wait: Duration,
+    /// Number of logs that are synced at the same time.
+    pub sync_threads: usize,
     /// The journal that receives its conflicts.
     pub conflicts: Arc<ConflictJournal>,
 }
@@ -120,6 +125,7 @@ impl Default for Options {
             large_bytes: 64 << 10,
             repair: Repair::Refuse,
             commit_wait: Duration::ZERO,
+            sync_threads: 1,
             conflicts: Arc::default(),
         }
     }
@@ -209,6 +215,10 @@ pub struct Database {
     pub(crate) disk: Arc<dyn Disk>,
     engine: Engine,
     pub(crate) options: Options,
+    /// The ring of the store that the database belongs to.
+    pub(crate) ring: OnceLock<Arc<Ring>>,
+    /// Whether there has been no checkpoint yet.
+    lacks_manifest: AtomicBool,
     pub(crate) holes: AtomicBool,
     /// Whether the objects lack the effects of a record that the history counts as held.
     pub(crate) lacks_record: AtomicBool,
@@ -278,6 +288,12 @@ impl Database {
         self.commit.lock()
     }
 
+    /// Waits until no joint write is being appended, and keeps the next one from beginning. Whatever makes the database
+    /// refuse local writes holds this, so that it never refuses the second part of one.
+    fn between_joints(&self) -> Option<Joining<'_>> {
+        self.ring.get().map(|ring| ring.join())
+    }
+
     /// Takes the commit lock if it is free.
     #[cfg_attr(debug_assertions, track_caller)]
     pub fn try_commit(&self) -> Option<MutexGuard<'_, Commit>> {
@@ -341,11 +357,12 @@ impl Database {
             index
         };
         self.share_origins();
+        let joints = self.between_joints();
         let mut commit = self.commit.lock();
         commit.own_sequence = commit.history.vv.high(index);
         commit.own = Some(index);
         self.own.store(index.0, Ordering::Release);
-        drop(commit);
+        drop((commit, joints));
         self.renew_unsent();
         // Garbage that a replica leaves to its primary can be collected now.
         self.has_news.store(true, Ordering::Release);
@@ -353,11 +370,12 @@ impl Database {
 
     /// Stops accepting local writes.
     pub fn end_origin(&self) {
+        let joints = self.between_joints();
         let mut commit = self.commit.lock();
         commit.own = None;
         commit.history.find_complete(None, None);
         self.own.store(u32::MAX, Ordering::Release);
-        drop(commit);
+        drop((commit, joints));
         self.share_origins();
         self.renew_unsent();
     }
@@ -389,10 +407,25 @@ impl Database {
         (index != u32::MAX).then_some(OriginIndex(index))
     }
 
-    /// Writes the log to the kernel up to `lsn`. The reply to a write waits for this.
+    /// Writes the log to the kernel up to `lsn`. If it [is held](Log::is_held), the next round of the ring does.
+    #[inline]
+    pub fn begin_flush(&self, lsn: Lsn) -> Result<(), StoreError> {
+        Ok(self.log.flush(lsn, &self.commit)?)
+    }
+
+    /// Writes the log to the kernel up to `lsn`. After a joint write, that waits for a sync.
     #[inline]
     pub fn flush(&self, lsn: Lsn) -> Result<(), StoreError> {
-        Ok(self.log.flush(lsn, &self.commit)?)
+        self.begin_flush(lsn)?;
+        if self.log.written() < lsn
+            && let Some(ring) = self.ring.get()
+        {
+            ring.commit();
+            if self.log.written() < lsn {
+                return Err(self.log.check().err().unwrap_or(LogError::Full).into());
+            }
+        }
+        Ok(())
     }
 
     /// Writes the whole log to the kernel.

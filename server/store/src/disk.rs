@@ -4,6 +4,7 @@
 //! data files.
 
 use crate::optional_calls::OptionalCall;
+use crate::parallel::in_parallel;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
@@ -58,6 +59,11 @@ impl Space {
 pub trait Disk: Send + Sync {
     /// Creates a new, empty file and makes its name durable.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
+    /// Creates a new, empty file and its directories. Their names are durable only once those are synced.
+    fn create_unsynced(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        path.parent().map_or(Ok(()), |it| self.create_dir(it))?;
+        self.create(path)
+    }
     /// Opens an existing file for reading and appending.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>>;
     /// Lists a directory in sorted order. A missing directory is empty.
@@ -87,6 +93,12 @@ pub trait Disk: Send + Sync {
     }
     /// Replaces a file atomically and durably.
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
+    /// Replaces files of one directory durably, in the time of one sync. After a power loss, the new bytes may be
+    /// under the [temporary name](temporary_of). A reader has to prefer that file if it is intact, so the bytes need
+    /// a checksum.
+    fn replace_checked(&self, paths: &[&Path], bytes: &[u8]) -> io::Result<()> {
+        paths.iter().try_for_each(|path| self.replace(path, bytes))
+    }
 }
 
 /// Files of the operating system.
@@ -130,7 +142,7 @@ impl DiskFile for RealFile {
 impl RealDisk {
     /// Replaces a file. After a power failure, it may be outdated or incomplete.
     pub fn replace_unsynced(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let temporary = path.with_extension("new");
+        let temporary = temporary_of(path);
         fs::write(&temporary, bytes)?;
         fs::rename(temporary, path)
     }
@@ -150,19 +162,45 @@ impl RealDisk {
     }
 }
 
+/// Returns the name under which the replacement of a file is written.
+pub(crate) fn temporary_of(path: &Path) -> PathBuf {
+    path.with_extension("new")
+}
+
+fn create_private(path: &Path) -> io::Result<File> {
+    let mut options = OpenOptions::new();
+    options.write(true).create(true).truncate(true);
+    options.mode(0o600).open(path)
+}
+
+fn create_empty(path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+    let mut options = OpenOptions::new();
+    options.read(true).write(true).create(true).truncate(true);
+    Ok(Arc::new(RealFile(options.open(path)?)))
+}
+
+/// Writes new files in one directory, and syncs them and it at the same time.
+fn write_together(paths: &[PathBuf], bytes: &[u8]) -> io::Result<()> {
+    let mut files = Vec::new();
+    for path in paths {
+        let mut file = create_private(path)?;
+        file.write_all(bytes)?;
+        files.push(file);
+    }
+    let directory = paths.first().and_then(|it| it.parent());
+    files.extend(directory.map(File::open).transpose()?);
+    let outcomes = in_parallel(files.len(), &files, File::sync_all);
+    outcomes.into_iter().collect()
+}
+
 /// Writes a temporary file and renames it to `path`. The file has mode 0600 unless `prepare` changes that.
 fn replace_with(
     path: &Path,
     bytes: &[u8],
     prepare: impl FnOnce(&File) -> io::Result<()>,
 ) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&temporary)?;
+    let temporary = temporary_of(path);
+    let mut file = create_private(&temporary)?;
     if let Err(error) = prepare(&file) {
         fs::remove_file(&temporary)?;
         return Err(error);
@@ -182,14 +220,14 @@ fn sync_parent(path: &Path) -> io::Result<()> {
 
 impl Disk for RealDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        let file = OpenOptions::new()
-            .read(true)
-            .write(true)
-            .create(true)
-            .truncate(true)
-            .open(path)?;
+        let file = create_empty(path)?;
         sync_parent(path)?;
-        Ok(Arc::new(RealFile(file)))
+        Ok(file)
+    }
+
+    fn create_unsynced(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        path.parent().map_or(Ok(()), fs::create_dir_all)?;
+        create_empty(path)
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
@@ -251,5 +289,17 @@ impl Disk for RealDisk {
 
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         replace_with(path, bytes, |_| Ok(()))
+    }
+
+    fn replace_checked(&self, paths: &[&Path], bytes: &[u8]) -> io::Result<()> {
+        let temporaries: Vec<PathBuf> = paths.iter().map(|it| temporary_of(it)).collect();
+        if let Err(error) = write_together(&temporaries, bytes) {
+            for temporary in &temporaries {
+                drop(fs::remove_file(temporary));
+            }
+            return Err(error);
+        }
+        let mut pairs = temporaries.iter().zip(paths);
+        pairs.try_for_each(|(temporary, path)| fs::rename(temporary, path))
     }
 }

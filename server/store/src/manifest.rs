@@ -19,11 +19,11 @@ const CRC_BYTES: usize = 4;
 /// The result of a checkpoint: a tree, and the LSN from which the log completes it.
 ///
 /// ```text
-///          oldest segment        replay_from           durable             head
+///          oldest segment        replay_from           synced              head
 /// log      ├─────────────────────┼─────────────────────┼───────────────────┤
 /// tree     has all these records │ may have these      │ has none of these
 ///
-/// base of the oldest segment ≤ replay_from ≤ durable
+/// base of the oldest segment ≤ replay_from ≤ synced
 /// ```
 ///
 /// `Database::store_manifest` asserts this chain, and that the tree is not marked for deletion.
@@ -62,6 +62,25 @@ pub enum Format {
 pub const FILE: &str = "MANIFEST";
 
 impl Manifest {
+    /// Returns the manifest of a new database.
+    pub(crate) fn first() -> Self {
+        Self::of_empty_tree("tree-1".to_owned(), Lsn::ZERO)
+    }
+
+    /// Returns a manifest that replays the log from `from` on, over an empty tree.
+    pub(crate) fn of_empty_tree(tree: String, from: Lsn) -> Self {
+        Self {
+            tree,
+            replay_from: from,
+            history: History::default(),
+            counts: Counts::default(),
+            counted: false,
+            stamp: 0,
+            serve_from: from,
+            hollow: false,
+        }
+    }
+
     pub(crate) fn contents(&self) -> TreeContents {
         TreeContents {
             counts: self.counts,

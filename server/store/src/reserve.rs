@@ -202,6 +202,11 @@ impl Disk for Guarded<dyn Disk> {
             .map(|it| self.guard(it))
     }
 
+    fn create_unsynced(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        let created = self.1.draw(0, || self.0.create_unsynced(path));
+        created.map(|it| self.guard(it))
+    }
+
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         self.0.open(path).map(|it| self.guard(it))
     }
@@ -240,6 +245,11 @@ impl Disk for Guarded<dyn Disk> {
 
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         self.1.draw(bytes.len(), || self.0.replace(path, bytes))
+    }
+
+    fn replace_checked(&self, paths: &[&Path], bytes: &[u8]) -> io::Result<()> {
+        let replace = || self.0.replace_checked(paths, bytes);
+        self.1.draw(paths.len() * bytes.len(), replace)
     }
 }
 

@@ -1,13 +1,18 @@
 //! All databases of one instance. Existing ones are opened at startup, others on first use.
 
+mod syncing;
+
 use crate::conflicts::ConflictJournal;
 use crate::database::{Database, OpenReport, Options, Receipt, is_blank};
 use crate::disk::{Disk, Space};
 use crate::error::StoreError;
 use crate::listener::Listener;
+use crate::log::{Leftovers, Ring};
+use crate::lsn::Lsn;
 use crate::mark::Mark;
 use crate::numbering::Numberings;
 use crate::observer::Observer;
+use crate::parallel::in_parallel;
 use crate::place::Place;
 use crate::tree::Engine;
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,6 +37,8 @@ pub struct Store {
     disk: Arc<dyn Disk>,
     /// The resources that their trees share.
     pub engine: Engine,
+    /// The copy of the logs' ends that makes them durable.
+    pub ring: Arc<Ring>,
     options: Options,
     databases: Vec<OnceLock<Arc<Database>>>,
     system: OnceLock<Arc<Database>>,
@@ -71,6 +78,7 @@ impl Store {
         let opening = Mutex::new(None);
         let store = Self {
             root: root.to_path_buf(),
+            ring: Arc::new(Ring::new(&disk, root, options.sync_threads)),
             disk,
             engine,
             options,
@@ -84,6 +92,10 @@ impl Store {
             tracks_commits: AtomicBool::new(false),
             numberings: Arc::default(),
         };
+        let leftovers =
+            Leftovers::read(&*store.disk, root).map_err(StoreError::io("read the ring"))?;
+        let restored = store.restore(&leftovers);
+        let restored = restored.map_err(StoreError::io("copy the ring into the logs"))?;
         for number in StoredDatabase::all(count).chain([SYSTEM]) {
             let directory = store.directory(number);
             let there = store
@@ -94,7 +106,8 @@ impl Store {
                 continue;
             }
             let is_unused = || is_blank(&*store.disk, &directory).is_ok_and(|is| is);
-            let (database, what) = match store.open_one(number) {
+            let end = restored.get(&number).copied().unwrap_or_default();
+            let (database, what) = match store.open_one(number, end) {
                 // Its first use completes it, as it would create a missing one.
                 Err(error) if error.is_out_of_space() && is_unused() => continue,
                 opened => opened?,
@@ -105,6 +118,8 @@ impl Store {
                 drop(entry.set(database));
             }
         }
+        let removed = leftovers.remove(&*store.disk);
+        removed.map_err(StoreError::io("remove the ring"))?;
         match store.numberings.current().moved().max() {
             Some(number) if !number.is_among(count) => Err(StoreError::SwappedAway(number)),
             _ => Ok(store),
@@ -115,15 +130,27 @@ impl Store {
         self.root.join(format!("db{number}"))
     }
 
-    fn open_one(&self, number: StoredDatabase) -> Result<(Arc<Database>, OpenReport), StoreError> {
-        let directory = self.directory(number);
-        let (database, report) = Database::open(
-            number,
-            &directory,
-            &self.disk,
-            &self.engine,
-            self.options.clone(),
-        )?;
+    /// Copies the ring into the logs. Returns the LSN up to which each was restored.
+    fn restore(&self, leftovers: &Leftovers) -> std::io::Result<BTreeMap<StoredDatabase, Lsn>> {
+        let pieces = leftovers.pieces()?;
+        let logs: Vec<_> = pieces.chunk_by(|a, b| a.database == b.database).collect();
+        let ends = in_parallel(self.options.sync_threads, &logs, |pieces| {
+            let number = pieces[0].database;
+            Database::restore(&*self.disk, &self.directory(number), pieces).map(|end| (number, end))
+        });
+        ends.into_iter().collect()
+    }
+
+    fn open_one(
+        &self,
+        number: StoredDatabase,
+        restored: Lsn,
+    ) -> Result<(Arc<Database>, OpenReport), StoreError> {
+        let place = (number, &*self.directory(number), restored);
+        let (database, report) =
+            Database::open_restored(place, &self.disk, &self.engine, self.options.clone())?;
+        self.ring.enrol(number, &database.log);
+        database.ring.get_or_init(|| Arc::clone(&self.ring));
         database.join(&self.numberings);
         Ok((database, report))
     }
@@ -207,7 +234,7 @@ impl Store {
         }
         let writer = self.opening.lock();
         if entry.get().is_none() {
-            let (database, _) = self.open_one(number)?;
+            let (database, _) = self.open_one(number, Lsn::ZERO)?;
             database.set_place(self.place(number));
             if let Some(origin) = *writer {
                 database.write_for(origin);

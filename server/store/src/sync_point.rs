@@ -100,7 +100,7 @@ impl SyncFile {
     /// Creates the file of a database unless it exists. `point` is its current content.
     pub(crate) fn of(disk: &Arc<dyn Disk>, directory: &Path, point: &SyncPoint) -> Self {
         let path = directory.join(FILE);
-        if let Err(error) = disk.open(&path).or_else(|_| disk.create(&path)) {
+        if let Err(error) = disk.open(&path).or_else(|_| disk.create_unsynced(&path)) {
             tracing::warn!(
                 error = &error as &dyn std::error::Error,
                 path = %path.display(),

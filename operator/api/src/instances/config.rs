@@ -127,7 +127,7 @@ const fn live_with_alias(
 pub const LIVE_KEYS: [LiveKey; 58] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
-    live("appendfsync", "everysec"),
+    live("appendfsync", "auto"),
     live("binlog-size-max", "0"),
     live("binlog-space-percent", "50"),
     live_with_alias("busy-reply-threshold", "lua-time-limit", "5000"),

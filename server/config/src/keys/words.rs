@@ -11,10 +11,11 @@ pub(super) const DIRECT_READS_WORDS: &[(&str, DirectReads)] = &[
     ("yes", DirectReads::Yes),
     ("no", DirectReads::No),
 ];
-pub(super) const FSYNC_WORDS: &[(&str, AppendFsync)] = &[
-    ("always", AppendFsync::Always),
-    ("everysec", AppendFsync::EverySec),
-    ("no", AppendFsync::No),
+pub(super) const FSYNC_WORDS: &[(&str, Option<AppendFsync>)] = &[
+    ("always", Some(AppendFsync::Always)),
+    ("everysec", Some(AppendFsync::EverySec)),
+    ("no", Some(AppendFsync::No)),
+    ("auto", None),
 ];
 pub(super) const AUTH_CLIENTS_WORDS: &[(&str, AuthClients)] = &[
     ("yes", AuthClients::Yes),

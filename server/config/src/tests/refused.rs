@@ -56,7 +56,7 @@ fn wrong_arguments_are_named_with_their_remedy() {
         ),
         (
             &["--appendfsync", "sometimes"],
-            "command line: `appendfsync` cannot be `sometimes`; give one of always, everysec, no",
+            "command line: `appendfsync` cannot be `sometimes`; give one of always, everysec, no, auto",
         ),
         (
             &["--replica-read-only", "maybe"],

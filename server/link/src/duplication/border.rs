@@ -38,6 +38,7 @@ pub fn admit(mut message: Message<'_>, number: StoredDatabase) -> Option<Message
         | Message::Freshness(_)
         | Message::Bye { .. } => {}
         Message::Challenge(_)
+        | Message::Part { .. }
         | Message::Proofs(_)
         | Message::Proved(_)
         | Message::Password(_)

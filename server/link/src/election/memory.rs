@@ -88,7 +88,6 @@ impl MemoryFile {
         if *memory == Memory::default() && self.load() == *memory {
             return Ok(());
         }
-        self.disk
-            .replace(&self.path, &checked_json::encode(memory)?)
+        checked_json::store(&*self.disk, &[&self.path], memory)
     }
 }

@@ -55,6 +55,7 @@ pub(super) mod kind {
     pub(in crate::message) const CHAIN: u8 = 34;
     pub(in crate::message) const PASSWORD: u8 = 35;
     pub(in crate::message) const LEVEL: u8 = 36;
+    pub(in crate::message) const PART: u8 = 37;
     pub(in crate::message) const RANGE_REQUEST: u8 = 40;
     pub(in crate::message) const RANGE_ANSWER: u8 = 41;
     pub(in crate::message) const CALL: u8 = 42;
@@ -94,6 +95,12 @@ impl Message<'_> {
                 out.extend_from_slice(&lsn.0.to_le_bytes());
                 out.extend_from_slice(packed);
             }
+            Self::Part {
+                database,
+                lsn,
+                is_last,
+                record,
+            } => put_part(*database, *lsn, *is_last, record, out),
             Self::Head {
                 database,
                 lsn,
@@ -359,6 +366,7 @@ impl Message<'_> {
             kind::PASSWORD => Message::Password(take_password(r)?),
             kind::CONFLICTS => return Ok(Message::Conflicts { packed: r.rest() }),
             kind::FRESHNESS => Message::Freshness(Box::new(Report::decode(r)?)),
+            kind::PART => return take_part(r),
             which @ (kind::AUDIT_QUESTION | kind::AUDIT_ANSWER) => return take_audit(which, r),
             which @ kind::BEACON..=kind::COMMITTED => take_quorum(which, r)?,
             other => return take_full(other, r),
@@ -369,6 +377,22 @@ impl Message<'_> {
             Err(reader.error("end of message").into())
         }
     }
+}
+
+fn put_part(database: StoredDatabase, lsn: Lsn, is_last: bool, record: &[u8], out: &mut Vec<u8>) {
+    start(out, kind::PART, database);
+    put_varint(out, lsn.0);
+    out.push(is_last.into());
+    out.extend_from_slice(record);
+}
+
+fn take_part<'a>(r: &mut Reader<'a>) -> Result<Message<'a>, MessageError> {
+    Ok(Message::Part {
+        database: take_database(r)?,
+        lsn: Lsn(r.varint("lsn")?),
+        is_last: r.byte("last part")? != 0,
+        record: r.rest(),
+    })
 }
 
 fn take_audit<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageError> {

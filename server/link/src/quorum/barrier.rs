@@ -46,6 +46,15 @@ impl Barrier {
         }
     }
 
+    /// Sets a barrier for replies that show only committed data. They still need the lease.
+    pub fn of_lease(generation: u64, now_ms: u64) -> Self {
+        Self {
+            generation,
+            at_ms: now_ms,
+            uncommitted: Vec::new(),
+        }
+    }
+
     /// Returns the time at which the barrier was set.
     pub fn at_ms(&self) -> u64 {
         self.at_ms

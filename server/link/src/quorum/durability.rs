@@ -67,7 +67,7 @@ impl Quorum {
         Ok(())
     }
 
-    fn is_exposed(&self) -> bool {
+    pub(super) fn is_exposed(&self) -> bool {
         self.standing.lock().unsynced_boot.is_some()
     }
 

@@ -183,7 +183,10 @@ impl Quorum {
         let mut has_moved = false;
         self.leadership.with_tally(|tally| {
             if tally.is_durable {
-                for database in store.opened() {
+                for database in store
+                    .opened()
+                    .filter(|it| it.committed() < it.last_record())
+                {
                     has_moved |= tally.commit(database);
                 }
             }

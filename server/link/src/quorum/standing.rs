@@ -186,10 +186,8 @@ impl StandingFile {
     }
 
     pub(super) fn store(&self, standing: &VoterState) -> io::Result<()> {
-        let bytes = checked_json::encode(&self.stamped(standing))?;
-        self.paths
-            .iter()
-            .try_for_each(|path| self.disk.replace(path, &bytes))
+        let paths = self.paths.each_ref().map(PathBuf::as_path);
+        checked_json::store(&*self.disk, &paths, &self.stamped(standing))
     }
 
     /// Rewrites each copy that is missing, damaged or different from `standing`.

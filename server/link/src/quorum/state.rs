@@ -65,10 +65,10 @@ pub enum Gate {
 
 /// The last lease that a voter has granted.
 #[derive(Debug, Clone, Default)]
-struct Grant {
+pub(super) struct Grant {
     /// Instance id of the leader; empty if it is unknown.
-    holder: InstanceId,
-    until_ms: u64,
+    pub(super) holder: InstanceId,
+    pub(super) until_ms: u64,
 }
 
 /// The reasons to count only synced records.
@@ -78,6 +78,15 @@ pub(super) struct Durability {
     pub(super) is_always: bool,
     /// Whether the group is at [rest](super::Rest).
     pub(super) is_resting: bool,
+}
+
+/// The change of a voter's stored boot id that its leader has asked for.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Exposure {
+    /// Whether the id should be stored, unless that is as it should be.
+    pub(super) wanted: Option<bool>,
+    /// Whether the id is being removed.
+    pub(super) is_ending: bool,
 }
 
 /// The quorum state of one instance. The default is that of an instance that never enters quorum mode.
@@ -94,7 +103,7 @@ pub struct Quorum {
     /// Links of the group apply each message under the read lock, and a promise takes the write lock. So a ballot
     /// covers every record that its voter has acknowledged or will acknowledge in an earlier term.
     pub(super) fence: RwLock<(), order::Fence>,
-    granted: Mutex<Grant>,
+    pub(super) granted: Mutex<Grant>,
     /// Ids of the voters whose records this candidate fetches. A change of `standing` clears it, unless it only
     /// brings a charter.
     sources: Mutex<Vec<InstanceId>>,
@@ -105,6 +114,7 @@ pub struct Quorum {
     pub(super) durability: Mutex<Durability, order::Innermost>,
     /// Whether that makes a leader count only synced records. Workers read it without a lock.
     pub(super) is_durable: AtomicBool,
+    pub(super) exposure: Mutex<Exposure>,
     /// When a majority was last heard, or when the instance began to wait for one.
     pub(super) heard_ms: AtomicU64,
     /// When a majority last made progress with the leader's records, even if it could not vote meanwhile.
@@ -430,6 +440,7 @@ impl Quorum {
     /// Notes that the logs are synced and the process ends, so that a restart of the machine loses nothing.
     pub fn close(&self) -> Result<(), QuorumError> {
         let _fence = self.fence.write();
+        self.exposure.lock().wanted = None;
         self.change(|standing| {
             standing.unsynced_boot = None;
             Ok(())
@@ -492,41 +503,6 @@ impl Quorum {
         self.fence.read()
     }
 
-    /// Records a vote for the leader of the promised term, under [`hold_promises`](Self::hold_promises). The instance
-    /// has everything that the leader had when they were linked, and nothing else. `is_first` marks the first vote
-    /// on a link, and `is_durable` says whether the leader counts only synced records.
-    pub(crate) fn vote(
-        &self,
-        store: &Store,
-        is_first: bool,
-        is_durable: bool,
-        now_ms: u64,
-    ) -> Result<(), QuorumError> {
-        assert_eq!(self.lease(), Lease::Unneeded, "a leader does not vote");
-        // The stored standing vouches for the records that the voter has caught up with, so they are synced first.
-        if is_first && (is_durable || !self.is_in_step()) {
-            sync_logs(store)?;
-        }
-        self.change(|standing| {
-            standing.synced = standing.promised;
-            standing.is_doubtful = false;
-            if !is_durable {
-                standing.unsynced_boot = Some(self.boot_id.clone());
-            } else if is_first {
-                standing.unsynced_boot = None;
-            }
-            Ok(())
-        })?;
-        // After a failure, the voter merely stays exposed to a power loss, and its next vote tries again.
-        if is_durable && let Err(error) = self.vouch_for_logs(store) {
-            tracing::debug!(%error, "failed to store that the logs are synced");
-        }
-        let holder = self.standing.lock().promised_to.clone();
-        let until_ms = now_ms + LEASE_MS;
-        *self.granted.lock() = Grant { holder, until_ms };
-        Ok(())
-    }
-
     /// Whether this voter has caught up in the promised term, and no crash can have lost records that it acknowledged.
     pub(crate) fn is_in_step(&self) -> bool {
         let standing = self.standing.lock();
@@ -535,11 +511,7 @@ impl Quorum {
 }
 
 pub(super) fn sync_logs(store: &Store) -> io::Result<()> {
-    for database in store.opened() {
-        database.flush_all().map_err(io::Error::other)?;
-        database.sync().map_err(io::Error::other)?;
-    }
-    Ok(())
+    store.make_durable().map_err(io::Error::other)
 }
 
 /// An epoch has one candidate, so that two administrators cannot promote two primaries with it.

@@ -60,7 +60,7 @@ impl Frontier {
         database.append_heartbeat(now, false, &[])?;
         let frontier = Self::of(database);
         database.flush_all()?;
-        database.sync()?;
+        database.make_durable()?;
         Ok(frontier)
     }
 

@@ -15,6 +15,7 @@ mod estimate;
 mod full_resync;
 mod hello;
 mod incoming;
+mod joint;
 mod reason;
 mod resume;
 mod session;

@@ -30,7 +30,7 @@ pub fn due(member: &dyn Member) -> Result<Vec<&Arc<Database>>, StoreError> {
 
     // The marks go with the data. From then on, only the map says that the partition has left, so it must last.
     let end = system.last_record();
-    let durable = system.sync()?;
+    let durable = system.make_durable()?;
     if durable < end || system.committed() < end {
         return Ok(Vec::new());
     }

@@ -76,7 +76,7 @@ pub fn give(
     }
 
     // Clients wait from `Leave` until `Closed`, which needs a synced log. This leaves less to sync while they do.
-    database.sync()?;
+    database.make_durable()?;
     confirm()?;
 
     // After an `Intent`, the map can no longer cancel the move.
@@ -156,7 +156,7 @@ fn close_if_leaving(
 
     // Replicas sync too, because their master waits for that.
     let durable_before = database.log.durable();
-    let durable = database.sync()?;
+    let durable = database.make_durable()?;
     if durable > durable_before {
         member.announce();
     }

@@ -364,7 +364,7 @@ impl Shards {
         }
         drop(locked);
         system.flush_all()?;
-        system.sync().map(drop)
+        system.make_durable().map(drop)
     }
 
     pub(super) fn stored<T: Stored>(&self, locked: &Locked<'_>) -> Result<Option<T>, StoreError> {

@@ -78,8 +78,7 @@ pub(super) fn run(
         (b"load", _) => load(server, reply),
         (b"save", _) => {
             if let Some(database) = server.instance.store.get(SYSTEM) {
-                database.flush_all()?;
-                database.log.sync()?;
+                database.make_durable()?;
                 server.instance.logs.announce_durable();
             }
             reply.ok();

@@ -52,7 +52,7 @@ pub(super) fn admit<C: Caller>(
     }
     caller.check_situation(context, request)?;
     if spec.is_write() {
-        caller.check_role(context, spec)?;
+        caller.check_role(context)?;
         if let Some(refusal) = caller.lack_of_room(server)
             && spec.flags.contains(Flags::DENYOOM)
         {

@@ -1,4 +1,4 @@
-//! Atomic execution for `EXEC` and scripts. The commands run in isolation and write one record per database.
+//! Atomic execution for `EXEC` and scripts. The commands run in isolation and write one record per database, jointly.
 //!
 //! ```text
 //! steps ─ needs ─▶ lock ─▶ run each on drafts ─▶ commit ─▶ messages, events, blocked clients
@@ -13,7 +13,7 @@ mod outbox;
 mod overlay;
 mod step;
 
-pub(super) use locks::Needs;
+pub(super) use locks::{Needs, has_dynamic_keys};
 
 use super::context::Context;
 use super::data::{many_written_keys, note};
@@ -26,7 +26,6 @@ use crate::state::session::{Session, Watches};
 use crate::state::turn::Turn;
 use by_database::ByDatabase;
 use growth::Growth;
-use locks::has_dynamic_keys;
 use outbox::Outgoing;
 use overlay::Overlay;
 use smallvec::SmallVec;
@@ -166,19 +165,17 @@ pub(super) fn run(
         };
         break (locks, written, outbox);
     };
-    // Either all databases commit their record, or none does.
-    for (number, effects) in &written {
-        if let Some(locked) = locks.get(*number) {
-            locked.admits(effects)?;
-        }
-    }
-    for (number, effects) in written.into_iter().rev() {
-        if let Some(locked) = locks.get_mut(number)
-            && let Some(receipt) = locked.commit(&effects)?
-        {
-            note(number, &receipt, context.session, context.turn);
-        }
-        context.turn.effects = effects;
+    // The drafts are those of the locked databases, the highest first.
+    let parts = locks.iter_mut().zip(written.iter().rev());
+    let mut parts: SmallVec<_, 1> = parts
+        .map(|((_, locked), effects)| (locked, effects))
+        .collect();
+    Locked::commit_jointly(&mut parts, |number, receipt| {
+        note(number, receipt, context.session, context.turn);
+    })?;
+    drop(parts);
+    if let Some(buffer) = written.into_iter().next() {
+        context.turn.effects = buffer;
     }
     for outgoing in &outbox {
         outgoing.send(server);
@@ -242,13 +239,13 @@ fn view_of<'a, 'v, 'd>(
 fn finish(
     mut drafts: ByDatabase<Draft<'_>>,
     buffer: &mut EffectWriter,
-) -> SmallVec<(StoredDatabase, EffectWriter), 1> {
+) -> SmallVec<EffectWriter, 1> {
     let mut written = SmallVec::new();
-    while let Some((number, draft)) = drafts.pop() {
+    while let Some((_, draft)) = drafts.pop() {
         let mut effects = std::mem::take(buffer);
         effects.clear();
         draft.finish(&mut effects);
-        written.push((number, effects));
+        written.push(effects);
     }
     written
 }

@@ -34,10 +34,7 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkComm
         command,
         BulkCommand::Backup { .. } | BulkCommand::Restore { .. }
     ) {
-        session
-            .awaited
-            .shown
-            .get_or_insert(server.instance.quorum.generation());
+        session.awaited.show(server.instance.quorum.generation());
     }
     let (version, allows_stale) = (session.first_numbering, session.feed.options.allows_stale);
     let (server, transfer) = (
@@ -65,7 +62,7 @@ pub(super) fn download(server: &Arc<Server>, session: &mut Session, request: Req
         ..
     } = request
     {
-        session.awaited.shown.get_or_insert(generation);
+        session.awaited.show(generation);
     }
     let (version, allows_stale) = (session.first_numbering, session.feed.options.allows_stale);
     let user = session.user.account.name.clone();
@@ -246,7 +243,7 @@ fn archive(
         Transient("this instance is not a master; use its primary")
     );
     server.upkeep.archived.set(instance, progress.as_ref())?;
-    server.log_grew();
+    server.instance.announce_log();
     reply.ok();
     Ok(())
 }
@@ -276,7 +273,7 @@ fn await_majority(server: &Server, database: &Database) -> Result<()> {
         .append_heartbeat(instance.clock.now(), false, &[])?
         .lsn;
     database.flush(lsn)?;
-    server.log_grew();
+    server.instance.announce_log();
     ensure!(
         database.await_committed(lsn, RESTORE_TIMEOUT, || quorum.leading() == Some(term)),
         Transient(

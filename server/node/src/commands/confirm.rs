@@ -1,11 +1,35 @@
-//! Lets a command in quorum mode wait until a majority has what it has read or written, before it goes on.
+//! Tells a command in quorum mode whether a majority has what it has read or written, or lets it wait for that.
 
+use super::atomic::has_dynamic_keys;
 use super::context::Context;
+use super::step::Step;
 use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::base::machine::uptime_ms;
 use tandem_link::quorum::{BEACON_PERIOD_MS, Barrier, Gate, Passage};
+use tandem_proto::command::{Flags, Mode};
+use tandem_store::SYSTEM;
 use tokio::time::timeout;
+
+/// Whether a command that has just run has only read its own keys, and all writes to them are committed.
+#[inline]
+pub(super) fn has_read_committed(context: &Context<'_>, step: Step<'_>) -> bool {
+    let (instance, Step { spec, args, .. }) = (&context.server.instance, step);
+    let is_read = spec.mode == Mode::Data && spec.flags.contains(Flags::READONLY);
+    if !is_read || !instance.quorum.is_member() || has_dynamic_keys(spec.id, args) {
+        return false;
+    }
+    // The map says whether a shard serves the keys.
+    let map = instance
+        .store
+        .get(SYSTEM)
+        .filter(|_| instance.shards.is_enabled());
+    let mut keys = spec.keys_in(args).peekable();
+    map.is_none_or(|it| it.committed() >= it.last_record())
+        && keys.peek().is_some()
+        && (instance.store.get(step.database))
+            .is_some_and(|it| keys.all(|key| it.is_key_committed(key)))
+}
 
 /// Returns the condition under which the data of this moment is committed; `None` in Async mode.
 pub(super) fn barrier(context: &Context<'_>) -> Option<Barrier> {

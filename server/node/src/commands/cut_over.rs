@@ -107,7 +107,7 @@ fn pause(server: &Arc<Server>, name: String) -> Result<String> {
         held.cut_over.lock().take_if(|it| it.name == own);
     });
     ensure!(
-        server.await_paused(PAUSE_MAX) && !server.scripts.is_busy(),
+        server.await_commands(PAUSE_MAX) && !server.scripts.is_busy(),
         "a command is still running; try again"
     );
     server
@@ -133,8 +133,8 @@ fn store(server: &Server, successor: Option<&Successor>) -> Result<()> {
     drop(locked);
     instance.succession.refresh(&instance.store)?;
     system.flush_all()?;
-    server.log_grew();
-    system.sync()?;
+    server.instance.announce_log();
+    system.make_durable()?;
     instance.logs.announce_durable();
     let is_committed = system.await_committed(system.last_record(), COMMANDS_TIMEOUT, || {
         instance.is_writable()

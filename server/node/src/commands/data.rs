@@ -11,7 +11,7 @@ use crate::state::session::Session;
 use crate::state::turn::Turn;
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use tandem_execute::{
     CopyRequest, Env, LargeGroup, copy_across, execute, fast, keys_by_content, needs_only_outlines,
 };
@@ -298,7 +298,7 @@ fn several(
             reply.refusal(&OUT_OF_RANGE);
             return Ok(());
         };
-        return copy_between(context, &request, target, Removal::Now, reply).map(drop);
+        return copy_between(context, &request, target, reply);
     }
     let keys = || spec.keys_in(args);
     let locked = database.lock_keys(keys(), turn.now)?;
@@ -388,25 +388,13 @@ fn remove_in_parts<'k>(
     Ok(())
 }
 
-/// When `MOVE` removes its key.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Removal {
-    Now,
-    /// The caller removes it.
-    Later,
-}
-
-/// Runs `COPY` or `MOVE` into another database. This writes a record to the target, and for `MOVE`
-/// one to the source. After a crash between the two, both databases have the key.
-///
-/// If a removal is left to the caller, returns a flag that is set when the key changes.
-pub(super) fn copy_between(
+/// Runs `COPY` or `MOVE` into another database. `MOVE` is a joint write to both.
+fn copy_between(
     context: &mut Context<'_>,
     request: &CopyRequest<'_>,
     target: StoredDatabase,
-    when: Removal,
     reply: &mut Reply<'_>,
-) -> Result<Option<Arc<AtomicBool>>, StoreError> {
+) -> Result<(), StoreError> {
     let server = context.server;
     let session = &mut *context.session;
     let turn = &mut *context.turn;
@@ -420,32 +408,27 @@ pub(super) fn copy_between(
         let into = to.lock_one(request.target, turn.now)?;
         (from.lock_one(request.source, turn.now)?, into)
     };
-    turn.effects.clear();
-    let mut removal = EffectWriter::default();
+    let (mut copy, mut removal) = (EffectWriter::default(), EffectWriter::default());
     let kinds = Locked::read_all([&source, &into].into_iter(), |views| {
         let mut read = views[0].draft();
         let mut write = views[1].draft();
         let kinds = [write.kind(request.target), read.kind(request.source)];
         copy_across(request, &mut read, &mut write, reply);
-        write.finish(&mut turn.effects);
+        write.finish(&mut copy);
         read.finish(&mut removal);
         kinds
     })?;
-    let has_changed = !turn.effects.is_empty();
-    commit(&mut into, session, turn)?;
-    let mut watch = None;
-    if when == Removal::Later {
-        watch = has_changed.then(|| source.watch(request.source));
-    } else if let Some(receipt) = source.commit(&removal)? {
-        note(source.number(), &receipt, session, turn);
-    }
-    if has_changed {
+    let mut parts = [(&mut into, &copy), (&mut source, &removal)];
+    Locked::commit_jointly(&mut parts, |number, receipt| {
+        note(number, receipt, session, turn)
+    })?;
+    if !copy.is_empty() {
         let events = transfer(request, session.database, target, kinds);
         server.frontend.notifier.publish(events);
     }
     drop(source);
     serve_waiting(server, to, into, turn);
-    Ok(watch)
+    Ok(())
 }
 
 /// Adds the statistics of a turn to those of the server.

@@ -76,7 +76,7 @@ fn role(server: &Server, links: &Links, reply: &mut Reply<'_>) {
     let meta = server.instance.meta();
     let (dialled, receivers) = links.status();
     let held = info::offset(server);
-    if meta.role == StoredRole::Writer {
+    if server.instance.acts_as_primary() {
         let import = &server.instance.import;
         if let Some(marker) = import
             .marker()

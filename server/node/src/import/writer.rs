@@ -180,7 +180,7 @@ impl<'s> Writer<'s> {
                 .store
                 .opened()
                 .try_for_each(|one| one.flush_all())?;
-            self.server.log_grew();
+            self.server.instance.announce_log();
             instance.pressure.wrote(bytes as u64);
         }
         Ok(())
@@ -189,10 +189,7 @@ impl<'s> Writer<'s> {
     pub(super) fn sync(&mut self) -> Result<(), StoreError> {
         self.flush()?;
         let instance = &self.server.instance;
-        instance
-            .store
-            .opened()
-            .try_for_each(|one| one.sync().map(drop))?;
+        instance.store.make_durable()?;
         instance.logs.announce_durable();
         Ok(())
     }

@@ -383,7 +383,7 @@ impl<'s> Cache<'s> {
                 );
             });
             let flushed = database.flush_all();
-            server.log_grew();
+            server.instance.announce_log();
             done.and(flushed)?;
             // A group that waits for an evicted stream gets an error.
             serve_ready(&server.instance, &server.frontend, database)?;

@@ -89,7 +89,7 @@ fn write_heartbeats(server: &Server, awaited: &BTreeSet<StoredDatabase>) {
         && !server.failover.is_running()
         && heartbeats::write(&server.instance, links, awaited, &server.upkeep.counts)
     {
-        server.log_grew();
+        server.instance.announce_log();
     }
 }
 
@@ -161,7 +161,7 @@ impl Scheduler<'_> {
             let expired_fields = &server.stats.expired_fields;
             expired_fields.fetch_add(swept.expired_fields, Ordering::Relaxed);
             if swept.wrote {
-                server.log_grew();
+                server.instance.announce_log();
             }
             self.is_expiry_behind = swept.is_behind;
             self.awaited.awaited.extend(swept.awaited);

@@ -329,13 +329,12 @@ impl Connection {
         self.eof
     }
 
-    /// Whether commands can be run: none is pending, and there are not too many unsent replies. A `MOVE` goes on
-    /// regardless of those, because the other clients wait for it.
+    /// Whether commands can be run: none is pending, and there are not too many unsent replies.
     pub(crate) fn may_run(&self) -> bool {
         self.hold == Hold::Open
             && !self.is_withheld
             && !self.closing
-            && (self.unsent() < UNSENT_BYTES_MAX || self.session.moving.is_some())
+            && self.unsent() < UNSENT_BYTES_MAX
     }
 
     /// Whether the client has received all replies and no further request was read.
@@ -380,14 +379,17 @@ impl Connection {
         let mut new = NewReplies {
             end: self.output.len(),
             shown: awaited.shown,
+            needs_commit: awaited.needs_commit,
             stake: awaited.stake,
         };
         if awaited.writes.has_unsent() {
             new.shown.get_or_insert(generation);
+            new.needs_commit = true;
             new.stake = Stake::Write;
         }
         if self.hold != Hold::AwaitingReply {
             awaited.shown = None;
+            awaited.needs_commit = false;
             awaited.stake = Stake::Nothing;
         }
         new

@@ -45,6 +45,8 @@ pub(super) struct NewReplies {
     pub(super) end: usize,
     /// The generation in which the first command that showed data began.
     pub(super) shown: Option<u64>,
+    /// Whether that data may be uncommitted. Otherwise the replies wait only for the lease.
+    pub(super) needs_commit: bool,
     pub(super) stake: Stake,
 }
 
@@ -103,9 +105,13 @@ impl Withheld {
         stakes.max().unwrap_or_default()
     }
 
-    /// Adds a part. A later barrier includes the earlier ones, so it can take the place of the last.
+    fn is_full(&self) -> bool {
+        self.parts.len() >= PARTS_MAX
+    }
+
+    /// Adds a part. If it takes the place of the last one, its barrier must include all data so far.
     fn push(&mut self, part: Part) {
-        let is_full = self.parts.len() >= PARTS_MAX;
+        let is_full = self.is_full();
         match self.parts.back_mut() {
             Some(last) if is_full => {
                 last.barrier = part.barrier;
@@ -131,7 +137,9 @@ pub(super) struct Barriers {
     is_waiting: bool,
     /// The barrier after the commands of this turn, once a reply has needed it.
     current: Option<Arc<Barrier>>,
-    /// A barrier that is late. No new commands run until it opens, because their replies would wait too.
+    /// The same for the replies that need only the lease.
+    of_lease: Option<Arc<Barrier>>,
+    /// A barrier that is late. A primary runs only reads until it opens, because other replies would wait too.
     stuck: Option<Arc<Barrier>>,
 }
 
@@ -142,6 +150,7 @@ impl Barriers {
             inbox: Arc::clone(inbox),
             is_waiting: false,
             current: None,
+            of_lease: None,
             stuck: None,
         }
     }
@@ -161,21 +170,21 @@ impl Barriers {
     #[inline]
     pub(super) fn begin_turn(&mut self, server: &Server, turn: &mut Turn) {
         let (quorum, store) = (&server.instance.quorum, &server.instance.store);
-        self.current = None;
+        (self.current, self.of_lease) = (None, None);
         self.is_waiting = false;
         self.stuck
             .take_if(|it| it.passage(quorum, store) != Passage::Pending);
         if self.stuck.is_some() {
             turn.quorum.gate = Gate::Shut;
         }
-        if turn.quorum.gate == Gate::Shut && turn.quorum.patience == Patience::Long {
-            // A replica keeps running commands, so that it refuses a write at once.
-            let is_primary = server.instance.meta().role == StoredRole::Writer;
-            turn.quorum.gate = if is_primary {
-                Gate::Waiting
-            } else {
-                Gate::Open
-            };
+        if turn.quorum.gate != Gate::Shut {
+            return;
+        }
+        if server.instance.meta().role != StoredRole::Writer {
+            // A replica refuses a write at once, and can still show committed keys.
+            turn.quorum.gate = Gate::Open;
+        } else if turn.quorum.patience == Patience::Long {
+            turn.quorum.gate = Gate::Waiting;
         }
     }
 
@@ -199,10 +208,16 @@ impl Barriers {
                 return Err(Dropped::new(offset, server.instance.patience(), stake));
             }
             if quorum.is_member() {
-                let begin = || Arc::new(Barrier::new(store, view.generation, uptime_ms()));
+                let barrier = if new.needs_commit || withheld.is_full() {
+                    let begin = || Arc::new(Barrier::new(store, view.generation, uptime_ms()));
+                    self.current.get_or_insert_with(begin)
+                } else {
+                    let begin = || Arc::new(Barrier::of_lease(view.generation, uptime_ms()));
+                    self.of_lease.get_or_insert_with(begin)
+                };
                 withheld.push(Part {
                     start,
-                    barrier: Arc::clone(self.current.get_or_insert_with(begin)),
+                    barrier: Arc::clone(barrier),
                     stake: new.stake,
                 });
             }
@@ -218,10 +233,21 @@ impl Barriers {
             }
             if passage == Passage::Pending {
                 let since_ms = barrier.at_ms().max(quorum.progress_ms());
-                if view.uptime_ms < since_ms + view.patience.loss_ms() {
+                let is_late = view.uptime_ms >= since_ms + view.patience.loss_ms();
+                if is_late {
+                    self.stuck.get_or_insert_with(|| Arc::clone(barrier));
+                }
+                // A replica cannot tell when it will have a primary again, and its client can ask another instance.
+                let is_in_vain = self.stuck.is_some() && !server.instance.role.is_primary();
+                if is_in_vain && withheld.stake() == Stake::Nothing {
+                    return Err(Dropped {
+                        offset: *start,
+                        error: UNCONFIRMED,
+                    });
+                }
+                if !is_late {
                     break;
                 }
-                self.stuck.get_or_insert_with(|| Arc::clone(barrier));
                 if !view.is_overdue(since_ms, withheld.stake()) {
                     break;
                 }

@@ -319,7 +319,7 @@ pub fn serve_ready(
         return Ok(());
     };
     // After a failure, each connection holds its reply back until the log is written.
-    let flushed = database.flush(last);
+    let flushed = database.begin_flush(last);
     instance.announce_log();
     answers.into_iter().for_each(Answer::send);
     flushed

@@ -44,8 +44,8 @@ impl Node for Server {
         Box::new(PauseGuard::new(self, Paused::Data))
     }
 
-    fn await_paused(&self, timeout: Duration) -> bool {
-        Server::await_paused(self, timeout)
+    fn await_commands(&self, timeout: Duration) -> bool {
+        Server::await_commands(self, timeout)
     }
 
     fn wake_workers(&self) {
@@ -58,10 +58,6 @@ impl Node for Server {
 
     fn rerouted(&self) {
         Server::rerouted(self);
-    }
-
-    fn log_grew(&self) {
-        Server::log_grew(self);
     }
 }
 

@@ -8,6 +8,7 @@ use super::service::PidFile;
 use crate::import::control::{Control, watch_primary};
 use crate::maintenance::returning::Returning;
 use crate::maintenance::site_lag;
+use crate::maintenance::syncing;
 use crate::maintenance::{compaction, merges, save_conflicts, scrub, time_index};
 use crate::maintenance::{schedule, standby, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
@@ -69,7 +70,7 @@ pub struct Running {
     inboxes: Vec<Arc<Inbox>>,
     stop_accepting: Box<dyn Fn() + Send>,
     serving: Vec<JoinHandle<()>>,
-    syncing: JoinHandle<()>,
+    syncing: [JoinHandle<()>; 2],
     keeping: [JoinHandle<()>; 6],
     unloading: JoinHandle<()>,
     http_server: Option<HttpServer>,
@@ -177,22 +178,19 @@ impl Running {
         drop(self.unloading.join());
         self.runtime.stop(LINKS_END);
         self.server.instance.syncer.stop();
-        drop(self.syncing.join());
+        for thread in self.syncing {
+            drop(thread.join());
+        }
         let instance = &self.server.instance;
         instance.role.shut_down();
-        let mut is_synced = true;
-        for database in instance.store.opened() {
-            if let Err(error) = database.seal() {
-                is_synced = false;
-                tracing::error!(
-                    error = &error as &dyn std::error::Error,
-                    database = database.number.0,
-                    "log may be incomplete on disk"
-                );
-            }
-        }
+        let sealed = instance.store.seal().inspect_err(|error| {
+            let error = error as &dyn std::error::Error;
+            tracing::error!(error, "a log may be incomplete on disk");
+        });
         instance.store.conflicts().save();
-        if is_synced && let Err(error) = instance.quorum.close() {
+        if sealed.is_ok()
+            && let Err(error) = instance.quorum.close()
+        {
             tracing::warn!(%error, "failed to record the orderly shutdown");
         }
         if let Some(mut remembered) = remembered
@@ -232,6 +230,7 @@ fn open_store(
         side_bytes: memory::side_bytes(total),
         repair,
         commit_wait: Duration::from_millis(500),
+        sync_threads: 16,
         conflicts: Arc::new(journal),
         ..Options::default()
     };
@@ -386,17 +385,14 @@ fn serve(
         let serve = move || Worker::new(poll, inbox, server).run();
         serving.push(spawn("tandem-io", serve)?);
     }
-    let synced = Arc::clone(&server);
-    let syncing = spawn("tandem-sync", move || {
-        let instance = &synced.instance;
-        instance
-            .syncer
-            .run(&instance.store, |took| synced.synced(took));
-    })?;
     let spawn_task = |name, run: fn(&Arc<Server>)| {
         let server = Arc::clone(&server);
         spawn(name, move || run(&server))
     };
+    let syncing = [
+        spawn_task("tandem-commit", |server| syncing::commit(server))?,
+        spawn_task("tandem-sync", |server| syncing::sync(server))?,
+    ];
     let keeping = [
         spawn_task("tandem-upkeep", schedule::run)?,
         spawn_task("tandem-scrub", |server| scrub::run(server))?,

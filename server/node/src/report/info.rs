@@ -253,7 +253,11 @@ fn about_persistence(server: &Server, out: &mut String) {
     field(out, "aof_last_write_status", status);
     let written: u64 = opened.iter().map(|database| database.log.written().0).sum();
     field(out, "aof_current_size", written);
-    field(out, "last_sync_age_ms", server.instance.syncer.age_ms());
+    field(
+        out,
+        "last_sync_age_ms",
+        server.instance.syncer.age_ms(&server.instance.store),
+    );
     storage::about(server, out);
     for database in opened {
         let position = database.commit().position();

@@ -91,7 +91,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         receivers,
         reservations: links.reservations(),
         members: meta.members,
-        last_sync_age_ms: server.instance.syncer.age_ms(),
+        last_sync_age_ms: server.instance.syncer.age_ms(&server.instance.store),
         poisoned: instance.is_poisoned(),
         volume_full: matches!(obstacle, Some(LogError::Full)),
         volume: space.map(|it| VolumeStatus {

@@ -83,15 +83,6 @@ impl Pause {
         }
     }
 
-    /// Returns which commands are delayed without one pause that the caller holds.
-    pub(super) fn besides(&self, held: Paused) -> Option<Paused> {
-        let reasons = self.reasons.lock();
-        let own = reasons.guarded.iter().position(|it| *it == held);
-        let others = reasons.guarded.iter().enumerate();
-        let others = others.filter(|(at, _)| Some(*at) != own).map(|(_, it)| *it);
-        others.max().max(reasons.timed.map(|(paused, _)| paused))
-    }
-
     #[cold]
     fn read_slow(&self) -> Option<(Paused, Duration)> {
         let (mut reasons, now) = (self.reasons.lock(), Instant::now());

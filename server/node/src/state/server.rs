@@ -82,8 +82,6 @@ pub struct Server {
     pub(crate) loads: Loads,
     pub(crate) read_slots: ReadSlots,
     pub(crate) sharing: Sharing,
-    /// Held during a `MOVE` in quorum mode.
-    pub(crate) moves: Arc<tokio::sync::Mutex<()>>,
     pub(crate) cut_over: tandem_lock::Mutex<Option<CutOverPause>>,
     pub(crate) relay: Relay,
     /// The reasons for which commands wait.
@@ -131,7 +129,6 @@ impl Server {
             tracker: Arc::default(),
             arrivals: Arrivals::default(),
             sharing: Sharing::default(),
-            moves: Arc::default(),
             cut_over: tandem_lock::Mutex::default(),
             relay: Relay::default(),
             pause: Pause::default(),
@@ -179,10 +176,11 @@ impl Server {
         server
     }
 
-    /// Returns the condition for sending replies to writes.
+    /// Returns the condition for sending replies to writes. A quorum has its own, for which the disks of any majority
+    /// will do.
     #[inline]
     pub fn durability(&self) -> Durability {
-        if self.instance.syncer.syncs_always() {
+        if self.instance.syncer.syncs_always() && !self.instance.quorum.is_member() {
             Durability::Durable
         } else {
             Durability::Written
@@ -196,12 +194,8 @@ impl Server {
         self.upkeep.wake();
     }
 
-    /// Records the duration of a sync.
-    pub(crate) fn synced(&self, took: Duration) {
-        let event = match self.durability() {
-            Durability::Durable => LatencyEvent::FsyncAlways,
-            Durability::Written => LatencyEvent::Fsync,
-        };
+    /// Records the duration of a round of syncs, and announces it.
+    pub(crate) fn synced(&self, event: LatencyEvent, took: Duration) {
         self.latency.note(event, took);
         self.instance.logs.announce_durable();
     }
@@ -334,7 +328,7 @@ impl Server {
         if let Some(links) = self.links() {
             let counts = &self.upkeep.counts;
             if heartbeats::write(&self.instance, links, &BTreeSet::new(), counts) {
-                self.log_grew();
+                self.instance.announce_log();
             }
             let (_, receivers) = links.status();
             replicas.extend(
@@ -366,7 +360,7 @@ impl Server {
         self.instance.apply_fsync_policy();
         let config = self.instance.config.read();
         let tuning = &self.tuning;
-        self.instance.syncer.configure(config.appendfsync);
+        self.instance.syncer.configure(config.fsync_policy());
         self.instance.set_quorum_timeout(config.quorum_timeout);
         tuning.is_hub.store(config.hub, Ordering::Relaxed);
         self.frontend.users.configure(&config);
@@ -442,14 +436,6 @@ impl Server {
     /// Resolves when a shutdown is requested.
     pub(crate) async fn asked_to_stop(&self) {
         self.stop.notified().await;
-    }
-
-    /// Announces local writes, and syncs them if they count only then. Links sync what they receive themselves.
-    pub fn log_grew(&self) {
-        self.instance.announce_log();
-        if self.instance.syncer.syncs_always() || self.instance.quorum.is_durable() {
-            self.instance.syncer.request();
-        }
     }
 
     /// Runs a command in the background and sends its reply.

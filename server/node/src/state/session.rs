@@ -4,13 +4,10 @@ pub(crate) mod names;
 mod parts;
 mod queue;
 
-pub use parts::{
-    Copied, Delivery, Login, Migration, Moving, Replies, Transaction, Watched, Watches,
-};
+pub use parts::{Delivery, Login, Migration, Replies, Transaction, Watched, Watches};
 pub use queue::Queue;
 
 use super::clients::{Access, Address, Fields, Live};
-use super::pause::Paused;
 use super::server::Server;
 use crate::auth::account::Account;
 use crate::notify::tracking::Tracking;
@@ -60,7 +57,6 @@ pub struct Session {
     pub(crate) name_bytes: names::NameBytes,
     /// Set only between the two runs of one `MIGRATE`.
     pub migration: Option<Box<Migration>>,
-    pub moving: Option<Box<Moving>>,
     /// `None` if there are none.
     pub subscriptions: Option<Box<Subscriptions>>,
     pub(crate) transfer: Option<Arc<Mutex<Transfer, order::Transfer>>>,
@@ -125,7 +121,6 @@ impl Session {
             watched: Watches::new(),
             name_bytes: names::NameBytes::default(),
             migration: None,
-            moving: None,
             subscriptions: None,
             route: Route::default(),
             writer: Writer::default(),
@@ -171,32 +166,13 @@ impl Session {
     /// Whether the current command has run before, and continues.
     #[inline]
     pub fn is_continued(&self) -> bool {
-        self.migration.is_some() || self.moving.is_some()
-    }
-
-    /// Returns which of its commands are delayed. A `MOVE` does not wait for the pause that it holds, nor for any other
-    /// once it has copied the key.
-    #[inline]
-    pub fn paused(&self, server: &Server) -> Option<Paused> {
-        let paused = server.paused()?;
-        match &self.moving {
-            Some(moving) if moving.copied.is_some() => None,
-            Some(moving) if moving.pause.get().is_some() => server.pause.besides(Paused::Data),
-            _ => Some(paused),
-        }
+        self.migration.is_some()
     }
 
     /// Whether a pause still keeps its postponed command from another attempt.
     pub fn stays_paused(&self, server: &Server) -> bool {
-        let paused = self.paused(server);
+        let paused = server.paused();
         paused.is_some() && paused >= self.awaited.pause
-    }
-
-    /// Notes that a pause delays the current command. A `MOVE` begins again afterwards, so that its own pause does not
-    /// last as long.
-    pub fn wait_for_pause(&mut self, paused: Paused) {
-        self.awaited.pause = Some(paused);
-        self.moving = None;
     }
 
     /// Applies the swaps of databases since the last command. `MIGRATE` ends in the database in which it began.
@@ -399,10 +375,10 @@ impl Session {
             watched: Watches::new(),
             name_bytes: names::NameBytes::default(),
             migration: None,
-            moving: None,
             subscriptions: None,
             awaited: Awaited {
                 shown: self.awaited.shown,
+                needs_commit: self.awaited.needs_commit,
                 ..Awaited::default()
             },
             transfer: None,

@@ -45,7 +45,7 @@ impl Server {
         self.await_commands(COMMANDS_TIMEOUT);
         let swapped = store.swap(numbers, instance.clock.now());
         drop(paused);
-        self.log_grew();
+        self.instance.announce_log();
         let writes = swapped?.map(|(stored, receipt)| Write::new(stored, &receipt));
         Ok(writes.into())
     }
@@ -57,10 +57,10 @@ impl Server {
         for number in [numbers.0, numbers.1] {
             let database = store.open_stored(store.numberings().current().stored(number))?;
             let receipt = database.append_heartbeat(self.instance.clock.now(), false, &[])?;
-            database.sync()?;
+            database.make_durable()?;
             writes.push(Write::new(database.number, &receipt));
         }
-        self.log_grew();
+        self.instance.announce_log();
         let deadline = Instant::now() + REPLICAS_TIMEOUT;
         while self.links().is_some_and(|it| it.any_lacks(&writes)) && Instant::now() < deadline {
             std::thread::sleep(POLL_PERIOD);

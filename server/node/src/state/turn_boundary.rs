@@ -41,13 +41,13 @@ pub(crate) fn write_logs(server: &Server, turn: &mut Turn) {
         let Some(database) = server.instance.store.get(number) else {
             continue;
         };
-        if let Err(error) = database.flush(lsn) {
+        if let Err(error) = database.begin_flush(lsn) {
             tracing::warn!(error = &error as &dyn std::error::Error, "log not written");
         }
     }
     if has_written {
         turn.allowance.charge(&server.instance.pressure);
-        server.log_grew();
+        server.instance.announce_log();
     }
     for answer in turn.answers.drain(..) {
         answer.log(&server.command_logs);

@@ -174,6 +174,11 @@ impl Disk for Gate {
         Ok(self.file(path, self.disk().create(path)?))
     }
 
+    fn create_unsynced(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        Ok(self.file(path, self.disk().create_unsynced(path)?))
+    }
+
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
         Ok(self.file(path, self.disk().open(path)?))
     }

@@ -104,9 +104,7 @@ bitflags::bitflags! {
 
         /// A subcommand that scripts may not call, although they may call its command.
         const NOT_IN_SCRIPT = 1 << 16;
-        /// In quorum mode, refused in transactions and scripts, because it has to wait for a majority between two writes.
-        const ALONE_IN_QUORUM = 1 << 17;
         /// Refused by a shard, at least with some arguments.
-        const LIMITED_IN_SHARD = 1 << 18;
+        const LIMITED_IN_SHARD = 1 << 17;
     }
 }

@@ -35,7 +35,7 @@ impl Gateway {
         let facts = self.recent_facts(REPORT_AGE_MAX_MS);
         let result = self.change(|catalog| catalog.execute(command, &facts))?;
         if let Some(system) = self.shared.instance.store.get(SYSTEM) {
-            system.sync()?;
+            system.make_durable()?;
         }
         Ok(result)
     }

@@ -56,7 +56,7 @@ pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, 
         if let Some(database) = held(number) {
             *frontier = Frontier::of(database);
             // The new writer waits for these records, so they must not be lost.
-            database.sync()?;
+            database.make_durable()?;
         }
     }
     // A partition may have left meanwhile.
@@ -80,5 +80,5 @@ fn is_catalog_durable(store: &Store, replicas: &[Arc<Receiver>]) -> Result<bool,
     };
     let head = system.commit().head();
     let has_it = |one: &Arc<Receiver>| one.durable_lsn(SYSTEM) >= head && one.reaches(system);
-    Ok(system.sync()? >= head && replicas.iter().all(has_it))
+    Ok(system.make_durable()? >= head && replicas.iter().all(has_it))
 }

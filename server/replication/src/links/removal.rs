@@ -85,8 +85,7 @@ async fn collect_writes(instance: &Instance, links: &Links, peer: &Peer) -> Resu
     let complete = written.until(|| missing_records(instance, &held) == 0);
     if timeout(RECORDS_TIMEOUT, complete).await.is_ok() {
         // The removed group may have the only other copy, so the records are synced.
-        let mut opened = instance.store.opened();
-        let synced = block_in_place(|| opened.try_for_each(|database| database.sync().map(drop)));
+        let synced = block_in_place(|| instance.store.make_durable());
         return synced.map_err(|error| {
             Refusal::new(
                 Code::TryAgain,

@@ -52,7 +52,10 @@ impl Fitness {
         let quiet_ms = self.pulses.measure(Some(elections.pulses()), now_ms);
         let ticks = (quiet_ms >= QUIET_MS).then(|| elections.worker_ticks());
         let blocked_ms = self.ticks.measure(ticks, now_ms);
-        let syncing_ms = self.syncs.measure(instance.syncer.running(), now_ms);
+        let begun = instance.syncer.waiting_since(&instance.store);
+        let sync =
+            begun.map(|it| it.saturating_duration_since(instance.started).as_micros() as u64);
+        let syncing_ms = self.syncs.measure(sync, now_ms);
         let storing_ms = self.stores.measure(elections.storing(), now_ms);
         let is_barred = elections.is_barred.load(Ordering::SeqCst);
         let may_elect = instance.is_managed() || instance.has_listed_voters();

@@ -1,4 +1,4 @@
-//! The task in which a leader begins and ends the [`Rest`] of its group.
+//! The task in which a leader begins and ends the [`Rest`] of its group, and a voter stores what follows from that.
 
 use crate::node::Node;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use tandem_link::quorum::{BEACON_PERIOD_MS, Rest};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
-/// Pause on an instance that does not lead, and after a failure.
+/// Pause on an instance outside of quorum mode, and after a failure.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs until the server stops.
@@ -21,15 +21,20 @@ pub async fn run(node: Arc<dyn Node>) {
     let mut rest = Rest::new(uptime_ms());
     loop {
         let may_rest =
-            quorum.is_established() && instance.config.read().appendfsync != AppendFsync::No;
+            quorum.is_established() && instance.config.read().fsync_policy() != AppendFsync::No;
         let mut pause = Duration::from_millis(BEACON_PERIOD_MS);
         if !may_rest {
             rest = Rest::new(uptime_ms());
+        }
+        if !quorum.is_member() {
             pause = PAUSE;
         }
         let is_resting = rest.review(&instance.store, uptime_ms());
-        if quorum.is_due_to_rest(is_resting) {
-            let store = || quorum.set_resting(&instance.store, is_resting);
+        if quorum.is_due_to_rest(is_resting) || quorum.is_exposure_due() {
+            let store = || {
+                quorum.set_resting(&instance.store, is_resting)?;
+                quorum.settle_exposure(&instance.store)
+            };
             if let Err(error) = block_in_place(|| instance.elections.watch_disk(store)) {
                 pause = PAUSE;
                 if let Some(omitted) = warnings.admit() {

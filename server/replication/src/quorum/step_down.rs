@@ -37,7 +37,7 @@ pub async fn step_down(node: &Arc<dyn Node>) -> Leaving {
         match block_in_place(|| progress.step(quorum, store, instance.is_writable(), uptime_ms())) {
             Departure::CloseClients => node.review_rw_clients(),
             Departure::Wait(until_ms) => {
-                node.log_grew();
+                node.instance().announce_log();
                 let left = Duration::from_millis(until_ms.saturating_sub(uptime_ms()));
                 let is_decided = || progress.is_decided(quorum, store);
                 drop(timeout(left, instance.logs.readable.until(is_decided)).await);
@@ -61,6 +61,6 @@ fn finish_turns(node: &dyn Node) {
     let deadline = Instant::now() + Duration::from_millis(STEP_DOWN_MS);
     for _ in 0..2 {
         let left = deadline.saturating_duration_since(Instant::now());
-        block_in_place(|| node.await_paused(left));
+        block_in_place(|| node.await_commands(left));
     }
 }

@@ -27,7 +27,7 @@ use tandem_link::{
 use tandem_merge::Stamp;
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
-use tandem_store::{Crew, Database, SYSTEM, Store, StoreError};
+use tandem_store::{Crew, Database, SYSTEM, Store};
 use tokio::sync::Notify;
 
 /// Interval at which a merge looks whether the replicas are ready for its switch.
@@ -54,8 +54,6 @@ pub(crate) struct Applier {
     pub(crate) shared: Arc<Shared>,
     pub(crate) upstream: Arc<Upstream>,
     pub(crate) adoption: Adoption,
-    /// Whether received records are synced before the next ones are applied.
-    pub(crate) sync_always: bool,
     /// The threads for large batches, if there are several.
     pub(crate) crew: Option<Crew>,
     pub(crate) has_begun_resync: AtomicBool,
@@ -282,11 +280,12 @@ impl Applier {
         let mut answer = Vec::new();
         let taken = self.timed(|now| work(session, now, &mut answer));
         let progress = session.take_progress();
-        let appended = progress.appended;
+        let has_appended = !progress.appended.is_empty();
         let gave_up = |switched: &Switched| switched.mode == FullMode::Overwrite;
         let has_begun_again = progress.switched.iter().any(gave_up);
         let changed = progress.switched.iter().map(|one| one.database);
-        let changed: SmallVec<StoredDatabase, 2> = changed.chain(appended).collect();
+        let changed: SmallVec<StoredDatabase, 2> =
+            changed.chain(progress.appended.iter().copied()).collect();
         if !progress.switched.is_empty() && !session.is_resyncing() {
             *self.upstream.requested_resync.lock() = None;
         }
@@ -307,6 +306,10 @@ impl Applier {
                 .load_system_state()
                 .map_err(ReceiveError::from)?;
         }
+        // A switchover between clusters waits until the catalog is durable everywhere.
+        if has_appended && (session.must_sync() || changed.contains(&SYSTEM)) {
+            self.shared.instance.syncer.request();
+        }
         let lacks_more = self.note_refills(&progress.switched)?;
         self.note(progress);
         queue.answer(answer);
@@ -320,18 +323,7 @@ impl Applier {
         if has_begun_again || (lacks_more && !session.is_resyncing()) {
             return Ok(ControlFlow::Break(()));
         }
-        let syncs = self.sync_always || session.must_sync();
-        if let Some(number) = appended.filter(|_| syncs) {
-            self.sync(number)?;
-            let mut answer = Vec::new();
-            session.acks().durable(&mut answer);
-            queue.answer(answer);
-        } else if appended == Some(SYSTEM) {
-            // A switchover between clusters waits until the catalog is durable everywhere. The catalog changes every
-            // second, so a sync on this thread would hold up the writes of a quorum.
-            self.shared.instance.syncer.request();
-        }
-        if appended.is_some() {
+        if has_appended {
             self.shared.instance.pressure.wrote(bytes as u64);
         }
         Ok(ControlFlow::Continue(()))
@@ -395,24 +387,12 @@ impl Applier {
         publish::forward(&self.shared, name, database, topic, channel, payload, from);
     }
 
-    fn sync(&self, number: StoredDatabase) -> Result<(), ReceiveError> {
-        if let Some(database) = self.store().get(number) {
-            database.log.sync().map_err(StoreError::from)?;
-            self.shared.instance.logs.announce_durable();
-        }
-        Ok(())
-    }
-
     /// Updates statistics and status.
     pub(crate) fn note(&self, progress: Progress) {
         let (shared, upstream) = (&self.shared, &self.upstream);
-        let has_grown = progress.appended.is_some() || progress.has_logged_steps;
+        let has_grown = !progress.appended.is_empty() || progress.has_logged_steps;
         if has_grown || !progress.switched.is_empty() {
             shared.instance.announce_log();
-        }
-        if progress.has_logged_steps && self.sync_always {
-            // A quorum commits them only once they are synced.
-            shared.instance.syncer.request();
         }
         if progress.has_committed {
             shared.instance.logs.announce_committed_if_awaited();
@@ -424,8 +404,8 @@ impl Applier {
         shared
             .duplicates
             .fetch_add(progress.duplicates, Ordering::Relaxed);
-        if let Some((database, lsn)) = progress.received {
-            upstream.received.lock().insert(database, lsn);
+        if !progress.received.is_empty() {
+            upstream.received.lock().extend(progress.received);
         }
         if progress.has_begun_resync && !self.has_begun_resync.swap(true, Ordering::Relaxed) {
             let is_requested = upstream.requested_resync.lock().is_some();

@@ -266,7 +266,7 @@ pub(crate) async fn pull(
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, frames) = mpsc::channel(QUEUE_FRAMES);
     let (asked, audited) = mpsc::channel(1);
-    let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
+    let begun = tokio::task::block_in_place(|| begin(shared, upstream, agreed));
     if let Err(ReceiveError::Diverged { needs_resync }) = begun {
         if needs_resync {
             *upstream.requested_resync.lock() = Some(FullMode::Overwrite);
@@ -325,7 +325,6 @@ pub(crate) async fn pull(
 fn begin(
     shared: &Arc<Shared>,
     upstream: &Arc<Upstream>,
-    settings: &Settings,
     agreed: Agreed,
 ) -> Result<(Applier, ReceiverSession), ReceiveError> {
     let Agreed {
@@ -338,7 +337,6 @@ fn begin(
         shared: Arc::clone(shared),
         upstream: Arc::clone(upstream),
         adoption,
-        sync_always: settings.sync_always,
         crew: (threads > 1).then(|| Crew::new(threads)),
         has_begun_resync: false.into(),
         has_resynced: false.into(),
@@ -490,7 +488,7 @@ async fn exchange_hello(
     })
 }
 
-/// Acknowledges durable records, syncs old ones, and sends pings.
+/// Acknowledges durable records, requests a sync of old ones, and sends pings.
 async fn run_timers(
     shared: &Arc<Shared>,
     acks: &Arc<Acks>,
@@ -506,9 +504,7 @@ async fn run_timers(
             return Ok(());
         }
         if acks.wants_sync(now()) {
-            let acks = Arc::clone(acks);
-            drop(shared.runtime.spawn_blocking(move || acks.sync()).await);
-            shared.instance.logs.announce_durable();
+            shared.instance.syncer.request();
         }
     }
 }

@@ -19,7 +19,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tandem_config::{AppendFsync, LinkSecrets, OnLostPlace};
+use tandem_config::{LinkSecrets, OnLostPlace};
 use tandem_instance::Instance;
 use tandem_instance::base::background::Task;
 use tandem_instance::base::live::LiveSet;
@@ -112,7 +112,6 @@ pub struct Settings {
     /// Time for which a source that has caught up collects records before it sends again.
     pub(crate) gather_time: Option<Duration>,
     pub(crate) throttle: u64,
-    pub(crate) sync_always: bool,
     pub(crate) merges_lost_place: bool,
 }
 
@@ -188,7 +187,6 @@ impl Shared {
             },
             gather_time: None,
             throttle: config.throttle_bytes_per_second,
-            sync_always: config.appendfsync == AppendFsync::Always,
             merges_lost_place: config.on_lost_place == OnLostPlace::Merge,
         }
     }

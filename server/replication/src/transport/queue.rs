@@ -99,7 +99,7 @@ impl Queue {
         }
     }
 
-    /// Appends the records that wait directly behind these, so that a receiver which is behind writes, syncs and
+    /// Appends the records that wait directly behind these, so that a receiver which is behind writes and
     /// acknowledges less often. Returns all of them with their LSN, or `None` if none wait.
     ///
     /// Commit points in between are handled afterwards, which only delays them.

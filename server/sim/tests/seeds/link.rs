@@ -433,7 +433,10 @@ impl Link {
         let progress = session.take_progress();
         self.state = progress.status.as_ref().map_or(self.state, |it| it.0);
         let switched = progress.switched.iter().map(|it| it.database);
-        if switched.chain(progress.appended).any(|it| it == SYSTEM) {
+        if switched
+            .chain(progress.appended.iter().copied())
+            .any(|it| it == SYSTEM)
+        {
             receiver
                 .refresh()
                 .map_err(|error| LinkEnd::at_store(&error))?;
@@ -555,8 +558,9 @@ impl Link {
         let is_writer = receiver.identity.is_writer();
         acks.tick(&receiver.endpoint, is_writer, now, &mut out);
         if acks.wants_sync(now) || session.must_sync() {
-            acks.sync();
+            drop(receiver.store().make_durable());
         }
+        drop(receiver.quorum().settle_exposure(receiver.store()));
         self.to_source.send(out, context.due());
         if self.has_handed_over() {
             return Err(LinkEnd::Complete);

@@ -50,8 +50,10 @@ impl World {
             // On a full disk, a later flush retries.
             drop(database.flush_all());
         }
-        if self.random.below(often) == 0 || (self.settings.always && self.random.below(2) == 0) {
+        if self.random.below(often) == 0 {
             drop(database.sync());
+        } else if self.settings.always && self.random.below(2) == 0 {
+            self.instances[at].store().ring.commit();
         }
         self.observe(at);
         if self.settings.is_staged {

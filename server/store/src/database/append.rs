@@ -2,10 +2,9 @@
 
 use super::{Database, Receipt};
 use crate::error::StoreError;
-use crate::log::LogError;
+use crate::log::{Joint, LogError};
 use crate::mark::{self, Mark, MoveMark};
 use crate::place::Place;
-use std::sync::atomic::Ordering;
 use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
 use tandem_merge::{Dot, EffectWriter, Origin, OriginIndex, RecordHeader, Stamp};
 
@@ -19,6 +18,8 @@ pub(super) struct Extras<'a> {
     /// Origins that have ended, and [marks](Mark), which are encoded as such.
     pub(super) closes: &'a [Origin],
     pub(super) merge_step: &'a [u8],
+    /// The joint write of which the record is a part. All its parts have been checked.
+    pub(super) joint: Option<&'a Joint>,
 }
 
 impl Database {
@@ -34,7 +35,7 @@ impl Database {
         let extras = Extras {
             settled,
             closes,
-            merge_step: &[],
+            ..Extras::default()
         };
         self.append_own(self.own(), &EffectWriter::default(), now, extras)
     }
@@ -63,6 +64,19 @@ impl Database {
         }
     }
 
+    /// Fails unless the log takes a record with effects of this size.
+    #[inline]
+    pub(super) fn check_fits(&self, bytes: usize) -> Result<(), StoreError> {
+        self.log.check()?;
+        if bytes > RECORD_BYTES_MAX {
+            return Err(StoreError::TooLarge { bytes });
+        }
+        if bytes > UNCHECKED_BYTES_MAX {
+            self.check_room(bytes)?;
+        }
+        Ok(())
+    }
+
     /// Appends a local record. The caller holds the locks of all stripes it touches.
     #[inline]
     pub(super) fn append_own(
@@ -76,16 +90,11 @@ impl Database {
             settled,
             closes,
             merge_step,
+            joint,
         } = extras;
         let effects = effects.bytes();
-        self.log.check()?;
-        if effects.len() > RECORD_BYTES_MAX {
-            return Err(StoreError::TooLarge {
-                bytes: effects.len(),
-            });
-        }
-        if effects.len() > UNCHECKED_BYTES_MAX {
-            self.check_room(effects.len())?;
+        if joint.is_none() {
+            self.check_fits(effects.len())?;
         }
         let mut guard = self.commit.lock();
         let commit = &mut *guard;
@@ -122,10 +131,14 @@ impl Database {
             header.encode(&mut commit.header);
         }
         let history = &commit.history;
-        let lsn = commit
-            .frame
-            .append([&commit.header, effects], &history.origins, &history.vv);
-        self.point.last_record.store(lsn, Ordering::Release);
+        let lsn = commit.frame.append_part(
+            joint,
+            [&commit.header, effects],
+            &history.origins,
+            &history.vv,
+        );
+        let has_marks = !closes.is_empty() || !merge_step.is_empty();
+        self.point.note_record(lsn, effects, has_marks);
         commit
             .history
             .note_own(own, sequence, stamp, settled, closes);

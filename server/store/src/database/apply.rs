@@ -5,6 +5,7 @@ use super::{Commit, Database};
 use crate::cells::{Guards, is_replacement};
 use crate::error::StoreError;
 use crate::hash::hash_key;
+use crate::log::Joint;
 use crate::lsn::Lsn;
 use crate::mark;
 use crate::record_info::{ConflictSearch, RecordInfo};
@@ -128,61 +129,33 @@ impl Database {
         map: &OriginMap,
         admitted: &mut dyn FnMut(Dot),
     ) -> Result<Applied, StoreError> {
+        let mut received = self.decode(record, map)?.lock()?;
+        let logged = received.log(None, admitted)?;
+        let applied = received.apply(logged);
+        received.unlock();
+        applied
+    }
+
+    /// Prepares a received record, without a lock.
+    #[inline]
+    pub(super) fn decode<'r>(
+        &'r self,
+        record: &'r [u8],
+        map: &OriginMap,
+    ) -> Result<Decoded<'r>, StoreError> {
         let (header, effects) = RecordHeader::decode(record)?;
         let header = map.header(header)?;
-        let dot = Dot {
-            origin: header.origin,
-            sequence: header.sequence,
-        };
         self.log.check()?;
         self.check_complete()?;
         let survey = is_flush(effects)
             .then(|| Survey::for_record(self, &header))
             .flatten();
-        let (mut guards, awaited) = lock_effects(&self.cells, effects)?;
-        if let Some(survey) = survey {
-            survey.finish(self, &mut guards);
-        }
-        let mut guard = self.commit.lock();
-        let commit = &mut *guard;
-        let own = commit.own;
-        admitted(dot);
-        if commit.history.admit(&header, own)? == Admission::Skip {
-            return Ok(Applied::Skipped(dot));
-        }
-        let seen = has_copies(effects).then(|| commit.history.vv.clone());
-        if seen.is_some() && (self.is_resyncing() || !is_at_writer_state(&commit.history, &header))
-        {
-            return Err(StoreError::NeedsState);
-        }
-        let (lsn, vector) = self.log_admitted(commit, &header, effects);
-        let has_numbering = mark::carries_swap(&header.closes);
-        if has_numbering {
-            self.note_numbering(commit);
-        }
-        drop(guard);
-        let record = RecordInfo::new(&header, vector.as_ref());
-        let fresh = &mut || self.fresh_tree();
-        let mut found = Found::new(self.number);
-        let search = vector.is_some().then_some(ConflictSearch {
-            found: &mut found,
-            replayed: None,
-        });
-        let applied = self
-            .cells
-            .apply(&mut guards, effects, record, seen.as_ref(), fresh, search);
-        let old = applied.inspect_err(|error| self.note_failure(error))?;
-        // The stripes are still locked, so no checkpoint can contain the record before the journal has its conflicts.
-        self.note_found(found);
-        if let Some(old) = old {
-            self.retire(old);
-        }
-        self.note_applied(&guards, awaited);
-        if has_numbering {
-            drop(guards);
-            self.announce_numbering();
-        }
-        Ok(Applied::Applied(dot, lsn))
+        Ok(Decoded {
+            database: self,
+            header,
+            effects,
+            survey,
+        })
     }
 
     /// Appends an admitted record to the log and the history. The caller holds the locks of its stripes. Returns its end,
@@ -193,14 +166,19 @@ impl Database {
         commit: &mut Commit,
         header: &RecordHeader,
         effects: &[u8],
+        joint: Option<&Joint>,
     ) -> (Lsn, Option<VersionVector>) {
         commit.header.clear();
         header.encode(&mut commit.header);
         let history = &commit.history;
-        let lsn = commit
-            .frame
-            .append([&commit.header, effects], &history.origins, &history.vv);
-        self.point.last_record.store(lsn, Ordering::Release);
+        let lsn = commit.frame.append_part(
+            joint,
+            [&commit.header, effects],
+            &history.origins,
+            &history.vv,
+        );
+        let has_marks = !header.closes.is_empty() || !header.merge_step.is_empty();
+        self.point.note_record(lsn, effects, has_marks);
         let vector = match commit.history.context(header) {
             Context::Everything => None,
             Context::Of { vector, .. } => Some(vector.clone()),
@@ -244,6 +222,128 @@ impl Database {
     /// record shows that the removal was seen.
     pub fn take_owed_heartbeat(&self) -> bool {
         self.owes_heartbeat.swap(false, Ordering::AcqRel)
+    }
+}
+
+/// A received record, by the local indexes of origins.
+pub(super) struct Decoded<'r> {
+    database: &'r Database,
+    header: RecordHeader,
+    effects: &'r [u8],
+    survey: Option<Survey>,
+}
+
+impl<'r> Decoded<'r> {
+    #[inline]
+    pub(super) fn lock(self) -> Result<Received<'r>, StoreError> {
+        let (mut guards, awaited) = lock_effects(&self.database.cells, self.effects)?;
+        if let Some(survey) = self.survey {
+            survey.finish(self.database, &mut guards);
+        }
+        Ok(Received {
+            database: self.database,
+            header: self.header,
+            effects: self.effects,
+            guards,
+            awaited,
+        })
+    }
+}
+
+/// A received record whose keys are locked.
+pub(super) struct Received<'r> {
+    pub(super) database: &'r Database,
+    pub(super) header: RecordHeader,
+    effects: &'r [u8],
+    guards: Guards<'r>,
+    awaited: Awaited,
+}
+
+/// A received record that is in the log, and whose effects are not applied yet.
+pub(super) struct Logged {
+    lsn: Lsn,
+    /// Its context, if it is concurrent with other records.
+    vector: Option<VersionVector>,
+    /// The records held before it, if it copies a key.
+    seen: Option<VersionVector>,
+}
+
+impl Received<'_> {
+    fn dot(&self) -> Dot {
+        Dot {
+            origin: self.header.origin,
+            sequence: self.header.sequence,
+        }
+    }
+
+    /// Returns whether the record is new, or fails if it cannot follow those that are held.
+    #[inline]
+    pub(super) fn admit(&self, commit: &mut Commit) -> Result<bool, StoreError> {
+        if commit.history.admit(&self.header, commit.own)? == Admission::Skip {
+            return Ok(false);
+        }
+        let has_state =
+            || !self.database.is_resyncing() && is_at_writer_state(&commit.history, &self.header);
+        if has_copies(self.effects) && !has_state() {
+            return Err(StoreError::NeedsState);
+        }
+        Ok(true)
+    }
+
+    /// Appends the record to the log, unless it is held already.
+    #[inline]
+    pub(super) fn log(
+        &self,
+        joint: Option<&Joint>,
+        admitted: &mut dyn FnMut(Dot),
+    ) -> Result<Option<Logged>, StoreError> {
+        let (database, header) = (self.database, &self.header);
+        let commit = &mut *database.commit.lock();
+        admitted(self.dot());
+        if !self.admit(commit)? {
+            return Ok(None);
+        }
+        let seen = has_copies(self.effects).then(|| commit.history.vv.clone());
+        let (lsn, vector) = database.log_admitted(commit, header, self.effects, joint);
+        if mark::carries_swap(&header.closes) {
+            database.note_numbering(commit);
+        }
+        Ok(Some(Logged { lsn, vector, seen }))
+    }
+
+    #[inline]
+    pub(super) fn apply(&mut self, logged: Option<Logged>) -> Result<Applied, StoreError> {
+        let Some(Logged { lsn, vector, seen }) = logged else {
+            return Ok(Applied::Skipped(self.dot()));
+        };
+        let database = self.database;
+        let record = RecordInfo::new(&self.header, vector.as_ref());
+        let fresh = &mut || database.fresh_tree();
+        let mut found = Found::new(database.number);
+        let search = vector.is_some().then_some(ConflictSearch {
+            found: &mut found,
+            replayed: None,
+        });
+        let guards = &mut self.guards;
+        let applied =
+            (database.cells).apply(guards, self.effects, record, seen.as_ref(), fresh, search);
+        let old = applied.inspect_err(|error| database.note_failure(error))?;
+        // The stripes are still locked, so no checkpoint can contain the record before the journal has its conflicts.
+        database.note_found(found);
+        if let Some(old) = old {
+            database.retire(old);
+        }
+        database.note_applied(&self.guards, self.awaited);
+        Ok(Applied::Applied(self.dot(), lsn))
+    }
+
+    /// Releases the keys, and then announces a swap that the record has brought.
+    #[inline]
+    pub(super) fn unlock(self) {
+        drop(self.guards);
+        if mark::carries_swap(&self.header.closes) {
+            self.database.announce_numbering();
+        }
     }
 }
 

@@ -245,7 +245,8 @@ impl<'b> Batch<'b> {
             match commit.history.admit(header, own) {
                 Ok(Admission::Apply) => {
                     let database = self.database;
-                    let (lsn, vector) = database.log_admitted(&mut commit, header, plan.effects);
+                    let (lsn, vector) =
+                        database.log_admitted(&mut commit, header, plan.effects, None);
                     logged.push((Applied::Applied(dot, lsn), vector));
                 }
                 Ok(Admission::Skip) => logged.push((Applied::Skipped(dot), None)),

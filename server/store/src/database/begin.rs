@@ -1,6 +1,7 @@
 //! Loads the manifest and tree of a database. If files are missing or damaged, recovery uses the log alone.
 //!
 //! ```text
+//! no checkpoint yet       an empty tree   ─▶ the whole log
 //! intact                  manifest's tree ─▶ log from the checkpoint on
 //! manifest or tree lost   an empty tree   ─▶ the whole log ─▶ nothing missing: opens
 //!                                                         └─▶ holes: refused, or filled by another instance
@@ -9,7 +10,6 @@
 //! Until the holes are filled, the lost tree may be the last copy. Its manifest is kept, and each start tries it again.
 
 use super::earlier;
-use crate::counts::Counts;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::hidden::TABLES_FOLDER;
@@ -21,10 +21,13 @@ use crate::tree::{Engine, Tree, TreeError};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tandem_merge::{Dot, History};
+use tandem_merge::Dot;
 
 /// Name of the manifest of a tree that could not be used.
 const FORMER_MANIFEST: &str = "MANIFEST.former";
+
+/// Name of an empty file that stands for the [first manifest](Manifest::first). Creating it needs no sync.
+const NEW: &str = "NEW";
 
 /// Handling of missing or damaged files that the log cannot replace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -45,6 +48,25 @@ pub(super) struct ReplayStart {
     pub(super) copies: Vec<Dot>,
     /// The damage that made the stored manifest or tree unusable.
     pub(super) damage: Option<String>,
+    /// Whether the manifest is the first one, and is not stored.
+    pub(super) lacks_manifest: bool,
+}
+
+/// Marks a directory as that of a database without a checkpoint.
+pub(super) fn mark_new(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
+    disk.create_unsynced(&directory.join(NEW)).map(drop)
+}
+
+/// Removes that mark. Beside a manifest it means nothing, so errors are ignored.
+pub(super) fn unmark_new(disk: &dyn Disk, directory: &Path) {
+    drop(disk.remove(&directory.join(NEW)));
+}
+
+fn is_marked_new(disk: &dyn Disk, directory: &Path) -> Result<bool, StoreError> {
+    let mark = disk.read(&directory.join(NEW));
+    Ok(mark
+        .map_err(StoreError::io("look for the manifest"))?
+        .is_some())
 }
 
 /// Loads the current manifest and tree. `trees` lists the existing tree directories with their numbers. `found` is
@@ -56,7 +78,21 @@ pub(super) fn begin(
     trees: &[(u64, PathBuf)],
     (point, found, repair): (&SyncPoint, Option<String>, Repair),
 ) -> Result<ReplayStart, StoreError> {
-    let manifest = Manifest::load(disk, directory).map_err(StoreError::io("read the manifest"))?;
+    let mut manifest =
+        Manifest::load(disk, directory).map_err(StoreError::io("read the manifest"))?;
+    if is_marked_new(disk, directory)? {
+        if matches!(manifest, Ok(None)) {
+            let first = Manifest::first();
+            if !trees.iter().any(|(_, path)| path.ends_with(&first.tree)) {
+                return Ok(without_checkpoint(engine, directory));
+            }
+            // A crash has interrupted the first checkpoint, perhaps after its run.
+            drop(Tree::create(engine, &directory.join(&first.tree))?);
+            first.store(disk, directory)?;
+            manifest = Ok(Some((first, Format::Current)));
+        }
+        unmark_new(disk, directory);
+    }
     let (mut from, mut former) = (point.serve_from, None);
     if let (Ok(Some((stored, _))), None) = (&manifest, &found)
         && let Some(start) = return_to_former(disk, directory, engine, stored, from)?
@@ -89,10 +125,8 @@ pub(super) fn begin(
             let has_log = has_log(disk, directory, point)?;
             let has_tables = has_tables(disk, directory).map_err(StoreError::io("list tables"))?;
             if !has_log && !has_tables {
-                let start = empty("tree-1".to_owned(), Lsn::ZERO, engine, directory, None)?;
-                // From now on, a missing manifest means that it was lost.
-                start.manifest.store(disk, directory)?;
-                return Ok(start);
+                mark_new(disk, directory).map_err(StoreError::io("create the database"))?;
+                return Ok(without_checkpoint(engine, directory));
             }
             if !has_log && repair != Repair::GiveUp {
                 return Err(StoreError::OnlyTables(directory.to_path_buf()));
@@ -173,10 +207,11 @@ fn resume(
         tree,
         copies,
         damage: None,
+        lacks_manifest: false,
     })
 }
 
-/// Whether there is a log or a sync point. Both are written after the first manifest.
+/// Whether there is a log or a sync point. Both are written after the mark of a new database.
 fn has_log(disk: &dyn Disk, directory: &Path, point: &SyncPoint) -> Result<bool, StoreError> {
     let segments = has_segments(disk, &directory.join("log"));
     let segments = segments.map_err(StoreError::io("list the log"))?;
@@ -230,20 +265,23 @@ fn empty(
     damage: Option<String>,
 ) -> Result<ReplayStart, StoreError> {
     let opened = Tree::create(engine, &directory.join(&tree))?;
-    let manifest = Manifest {
-        tree,
-        replay_from: from,
-        history: History::default(),
-        counts: Counts::default(),
-        counted: false,
-        stamp: 0,
-        serve_from: from,
-        hollow: false,
-    };
     Ok(ReplayStart {
-        manifest,
+        manifest: Manifest::of_empty_tree(tree, from),
         tree: Arc::new(opened),
         copies: Vec::new(),
         damage,
+        lacks_manifest: false,
     })
+}
+
+/// Returns the state of a new database. Its first checkpoint creates the tree.
+fn without_checkpoint(engine: &Engine, directory: &Path) -> ReplayStart {
+    let manifest = Manifest::first();
+    ReplayStart {
+        tree: Arc::new(Tree::fresh(engine, &directory.join(&manifest.tree))),
+        manifest,
+        copies: Vec::new(),
+        damage: None,
+        lacks_manifest: true,
+    }
 }

@@ -12,6 +12,7 @@
 //! that lacks room can write one range of keys at a time, without step 4, while compaction frees what they replace.
 
 use super::Database;
+use super::begin::unmark_new;
 use super::upkeep::Upkeep;
 use crate::cells::Extent;
 use crate::counts::Counts;
@@ -48,8 +49,8 @@ impl Database {
         tree: &Tree,
     ) -> Result<(), StoreError> {
         assert!(
-            manifest.replay_from <= self.log.durable(),
-            "a manifest is never ahead of the durable log"
+            manifest.replay_from <= self.log.synced(),
+            "a manifest is never ahead of the synced log"
         );
         assert!(
             self.log.oldest_lsn() <= manifest.replay_from,
@@ -59,7 +60,21 @@ impl Database {
             !tree.is_to_be_deleted(),
             "a manifest never names a deleted tree"
         );
-        manifest.store(&*self.disk, &self.directory)
+        manifest.store(&*self.disk, &self.directory)?;
+        if self.lacks_manifest.swap(false, Ordering::AcqRel) {
+            unmark_new(&*self.disk, &self.directory);
+        }
+        Ok(())
+    }
+
+    /// Reads the manifest. Returns `None` if it is missing or damaged.
+    pub(crate) fn load_manifest(&self) -> Result<Option<Manifest>, StoreError> {
+        if self.lacks_manifest.load(Ordering::Acquire) {
+            return Ok(Some(Manifest::first()));
+        }
+        let loaded = Manifest::load(&*self.disk, &self.directory);
+        let loaded = loaded.map_err(StoreError::io("read the manifest"))?;
+        Ok(loaded.ok().flatten().map(|(manifest, _)| manifest))
     }
 
     /// Records that a stored manifest names `tree`, and releases the trees that it has replaced.

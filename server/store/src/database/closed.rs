@@ -19,6 +19,7 @@ impl Database {
 
     /// Closes or opens the database. Once this returns, no write that was under way gets a sequence.
     pub(crate) fn set_closed(&self, is_closed: bool) {
+        let _joints = self.between_joints();
         let _commit = self.commit();
         self.closed.store(is_closed, Ordering::Relaxed);
     }

@@ -32,6 +32,12 @@ impl Database {
         }
     }
 
+    /// Whether all writes to a key are committed, including those that a reader has just seen.
+    #[inline]
+    pub fn is_key_committed(&self, key: &[u8]) -> bool {
+        self.point.last_of(key) <= self.committed()
+    }
+
     /// Returns the LSN up to which the log may be sent out of the group.
     pub fn committed_log(&self) -> Lsn {
         let (written, committed) = (self.log.written(), self.committed());
@@ -48,7 +54,8 @@ impl Database {
     }
 
     pub(crate) fn track_commits(&self, is_tracked: bool) {
-        self.point.is_tracked.store(is_tracked, Ordering::Release);
+        let _commit = self.commit();
+        self.point.track(is_tracked);
     }
 
     /// Blocks until an LSN is committed, for at most `timeout` and only while `goes_on` holds. Returns whether it is.

@@ -14,8 +14,7 @@ use crate::hash::hash_key;
 use std::cell::Cell;
 use std::sync::LazyLock;
 use tandem_merge::effect::has_copies;
-use tandem_merge::record::RECORD_BYTES_MAX;
-use tandem_merge::{EffectWriter, OriginIndex, Origins, Stamp};
+use tandem_merge::{EffectWriter, OriginIndex, Origins, Stamp, VersionVector};
 use tandem_proto::StoredDatabase;
 
 static EMPTY_ORIGINS: LazyLock<Origins> = LazyLock::new(Origins::default);
@@ -33,6 +32,13 @@ pub struct Locked<'d> {
     pub(super) outlines: ColdObjects,
     /// Whether views return outlines for keys on disk.
     pub(super) shows_outlines: Cell<bool>,
+}
+
+/// A local record that is in the log, and whose effects are not applied yet.
+pub(super) struct Appended {
+    receipt: Receipt,
+    /// The records held before it, if it copies a key.
+    seen: Option<VersionVector>,
 }
 
 impl Database {
@@ -136,23 +142,6 @@ impl<'d> Locked<'d> {
         loaded.map(drop)
     }
 
-    /// Checks in advance that [`commit`](Self::commit) would accept these effects. A transaction over several
-    /// databases uses this to write to all of them or to none.
-    pub fn admits(&self, effects: &EffectWriter) -> Result<(), StoreError> {
-        let bytes = effects.bytes().len();
-        if bytes > RECORD_BYTES_MAX {
-            return Err(StoreError::TooLarge { bytes });
-        }
-        if bytes > 0 {
-            self.database.log.check()?;
-            self.database.check_open()?;
-            if self.own.is_none() || self.own != self.database.own() {
-                return Err(StoreError::NotWriter);
-            }
-        }
-        Ok(())
-    }
-
     /// Logs the effects as one record and applies them. Returns `None` if there are no effects.
     #[inline]
     pub fn commit(&mut self, effects: &EffectWriter) -> Result<Option<Receipt>, StoreError> {
@@ -160,11 +149,32 @@ impl<'d> Locked<'d> {
         if effects.is_empty() {
             return Ok(None);
         }
+        let appended = self.append(effects, Extras::default())?;
+        self.apply(effects, appended).map(Some)
+    }
+
+    #[inline]
+    pub(super) fn append(
+        &self,
+        effects: &EffectWriter,
+        extras: Extras<'_>,
+    ) -> Result<Appended, StoreError> {
+        let database = self.database;
+        let seen = has_copies(effects.bytes()).then(|| database.commit().history.vv.clone());
+        let receipt = database.append_own(self.own, effects, self.now, extras)?;
+        Ok(Appended { receipt, seen })
+    }
+
+    #[inline]
+    pub(super) fn apply(
+        &mut self,
+        effects: &EffectWriter,
+        appended: Appended,
+    ) -> Result<Receipt, StoreError> {
+        let Appended { receipt, seen } = appended;
         // The key of an outline is loaded when its effects are applied.
         self.guards.is_partial |= !self.outlines.is_empty();
         let database = self.database;
-        let seen = has_copies(effects.bytes()).then(|| database.commit().history.vv.clone());
-        let receipt = database.append_own(self.own, effects, self.now, Extras::default())?;
         let fresh = &mut || database.fresh_tree();
         let applied = database.cells.apply(
             &mut self.guards,
@@ -177,11 +187,11 @@ impl<'d> Locked<'d> {
         if let Some(old) = applied.inspect_err(|error| database.poison(error))? {
             database.retire(old);
         }
-        Ok(Some(receipt))
+        Ok(receipt)
     }
 
     /// Moves the objects that views have read from the tree into their stripes, where effects find them.
-    fn admit_cold(&mut self) {
+    pub(super) fn admit_cold(&mut self) {
         for (hash, object) in self.cold.take() {
             if let Some(stripe) = self.guards.stripe_mut(hash)
                 && stripe.bucket(hash, object.key()).is_none()

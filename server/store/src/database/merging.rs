@@ -66,9 +66,7 @@ impl Database {
         if !self.write_checkpoint(&mut upkeep, true, || self.await_commit())? {
             return Ok(None);
         }
-        let stored = Manifest::load(&*self.disk, &self.directory);
-        let stored = stored.map_err(StoreError::io("read the manifest"))?;
-        let Ok(Some((manifest, _))) = stored else {
+        let Some(manifest) = self.load_manifest()? else {
             return Err(ResyncError::Protocol("the manifest does not read back").into());
         };
         let base = self.cells.tree();

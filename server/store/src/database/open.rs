@@ -12,7 +12,7 @@ use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::{
     Class, Corruption, Entry, Frame, Known, Log, LogOptions, Recovered, SET_ASIDE_EXTENSION,
-    SegmentHead, scan,
+    SegmentHead, create, scan,
 };
 use crate::lsn::{AtomicLsn, Lsn};
 use crate::manifest::Manifest;
@@ -22,8 +22,8 @@ use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 use tandem_lock::Mutex;
 use tandem_merge::effect::{has_copies, is_flush};
 use tandem_merge::history::{Admission, Refused};
@@ -327,8 +327,17 @@ impl Database {
         engine: &Engine,
         options: Options,
     ) -> Result<(Arc<Self>, OpenReport), StoreError> {
-        let open =
-            |options, damage| Self::recover((number, directory), disk, engine, options, damage);
+        Self::open_restored((number, directory, Lsn::ZERO), disk, engine, options)
+    }
+
+    /// Like [`open`](Self::open), for a log that was [restored](Self::restore) up to an LSN.
+    pub(crate) fn open_restored(
+        place: (StoredDatabase, &Path, Lsn),
+        disk: &Arc<dyn Disk>,
+        engine: &Engine,
+        options: Options,
+    ) -> Result<(Arc<Self>, OpenReport), StoreError> {
+        let open = |options, damage| Self::recover(place, disk, engine, options, damage);
         match open(options.clone(), None) {
             // The replay needs a part of the tree that cannot be read.
             Err(StoreError::Tree(error)) if error.is_damage() => {
@@ -353,14 +362,16 @@ impl Database {
     }
 
     fn recover(
-        (number, directory): (StoredDatabase, &Path),
+        (number, directory, restored): (StoredDatabase, &Path, Lsn),
         disk: &Arc<dyn Disk>,
         engine: &Engine,
         options: Options,
         damage: Option<String>,
     ) -> Result<(Arc<Self>, OpenReport), StoreError> {
-        disk.create_dir(directory)
-            .map_err(StoreError::io("create the database directory"))?;
+        let listed = disk.list(directory);
+        let is_new = listed
+            .map_err(StoreError::io("list a database"))?
+            .is_empty();
         let point =
             SyncPoint::load(&**disk, directory).map_err(StoreError::io("read the sync point"))?;
         let listed = engine.list(&**disk, directory);
@@ -376,11 +387,16 @@ impl Database {
         replay.cells.restore_copies(start.copies);
         let known = Known {
             from: manifest.replay_from,
-            durable: point.lsn,
+            durable: point.lsn.max(restored),
             lacks_checkpoint: damage.is_some(),
             drops_unreadable: options.repair != Repair::Refuse,
         };
-        let recovered = replay_log(disk, directory, known, &point, &mut replay)?;
+        let recovered = if is_new {
+            let created = create(&**disk, &directory.join("log"));
+            created.map_err(StoreError::io("create the log"))?
+        } else {
+            replay_log(disk, directory, known, &point, &mut replay)?
+        };
         let report = replay.settle(&recovered, damage, &point);
         let report = report.inspect_err(|_| tree.delete_when_unused())?;
         let remnant = find_remnant(engine, &trees, &manifest.tree);
@@ -414,6 +430,8 @@ impl Database {
             disk: Arc::clone(disk),
             engine: engine.clone(),
             options,
+            ring: OnceLock::new(),
+            lacks_manifest: AtomicBool::new(start.lacks_manifest),
             holes,
             lacks_record: AtomicBool::new(report.unknown_keys > 0),
             lacks_room: AtomicBool::new(false),

@@ -21,6 +21,7 @@ impl Database {
 
     /// Changes its state. Once this returns, no write that the state forbids gets a sequence.
     pub(crate) fn set_place(&self, place: Place) {
+        let _joints = self.between_joints();
         let _commit = self.commit();
         self.place.store(place);
     }

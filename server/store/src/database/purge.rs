@@ -40,9 +40,9 @@ impl Database {
             let over =
                 keep.bytes_max > 0 && self.log.written().bytes_since(next.base) > keep.bytes_max;
             let pinned = next.base > self.pin.load(Ordering::Acquire);
-            // The head of the next segment may not be durable yet: without it a power loss would leave no
+            // The head of the next segment may not be synced yet: without it a power loss would leave no
             // log at all.
-            let is_begun = next.base < self.log.durable();
+            let is_begun = next.base < self.log.synced();
             if pinned || next.base > self.replay_from() || !is_begun {
                 break;
             }

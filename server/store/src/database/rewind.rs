@@ -17,7 +17,6 @@ use crate::counts::Counts;
 use crate::error::{ResyncError, StoreError};
 use crate::log::{Class, LogReader};
 use crate::lsn::Lsn;
-use crate::manifest::Manifest;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::VersionVector;
@@ -52,9 +51,7 @@ impl Database {
     /// Builds the state at an LSN, unless the checkpoint is of no use for that. Also returns the counts of the tree.
     pub(super) fn replay_up_to(&self, cut: Lsn) -> Result<Option<(Replay, Counts)>, StoreError> {
         let tree = self.cells.tree();
-        let manifest = Manifest::load(&*self.disk, &self.directory);
-        let Ok(Some((mut manifest, _))) = manifest.map_err(StoreError::io("read the manifest"))?
-        else {
+        let Some(mut manifest) = self.load_manifest()? else {
             return Ok(None);
         };
         let summary = tree.summary()?;

@@ -16,7 +16,6 @@ use serde::{Deserialize, Serialize};
 use super::Database;
 use crate::error::StoreError;
 use crate::log::{LogReader, ReadError};
-use crate::manifest::Manifest;
 
 /// Bytes of log between two calls of the pace.
 const STEP_BYTES: u64 = 256 << 10;
@@ -50,16 +49,15 @@ impl Database {
     /// that does.
     pub fn scrub(&self, from: ScrubStage, pace: &mut StagePace<'_>) -> ControlFlow<()> {
         if let ScrubStage::Log { lsn, end } = from {
-            return self.scrub_log(Lsn(lsn), Lsn(end).min(self.log.durable()), pace);
+            return self.scrub_log(Lsn(lsn), Lsn(end).min(self.log.synced()), pace);
         }
         self.scrub_manifest();
         self.scrub_tree(pace)?;
-        self.scrub_log(Lsn::ZERO, self.log.durable(), pace)
+        self.scrub_log(Lsn::ZERO, self.log.synced(), pace)
     }
 
     fn scrub_manifest(&self) {
-        let manifest = Manifest::load(&*self.disk, &self.directory);
-        if matches!(manifest, Ok(Ok(None) | Err(_))) {
+        if matches!(self.load_manifest(), Ok(None)) {
             tracing::error!(
                 database = self.number.0,
                 "the manifest is damaged, writing it again"

@@ -7,16 +7,36 @@ use crate::sync_point::SyncPoint;
 use std::io;
 
 impl Database {
-    /// Syncs everything appended so far, and updates the `SYNCED` file. Returns the durable LSN.
-    pub fn sync(&self) -> Result<Lsn, StoreError> {
+    /// Whether [`sync`](Self::sync) has nothing to do.
+    pub(crate) fn is_synced(&self) -> bool {
         // Before the commit lock: a write of the sync point must not hold up writers.
-        let synced = self.synced.lock().lsn();
+        let noted = self.synced.lock().lsn();
+        let head = self.commit.lock().head();
+        self.log.synced() >= head && noted == head
+    }
+
+    /// Makes everything appended so far durable, in a round of the ring. Returns the durable LSN.
+    pub fn make_durable(&self) -> Result<Lsn, StoreError> {
+        let Some(ring) = self.ring.get() else {
+            return self.sync();
+        };
+        // If the disk is full, only the part that was written becomes durable.
+        drop(self.flush_all());
+        if self.log.durable() < self.log.written() {
+            ring.commit();
+        }
+        self.log.check_intact()?;
+        Ok(self.log.durable())
+    }
+
+    /// Syncs everything appended so far in the log's own files, and updates the `SYNCED` file. Returns its end.
+    pub fn sync(&self) -> Result<Lsn, StoreError> {
+        if self.is_synced() {
+            return Ok(self.log.synced());
+        }
         let point = {
             let commit = self.commit.lock();
             let head = commit.head();
-            if self.log.durable() >= head && synced == head {
-                return Ok(head);
-            }
             SyncPoint {
                 lsn: head,
                 serve_from: self.serve_from(),
@@ -37,7 +57,7 @@ impl Database {
     pub fn seal(&self) -> Result<(), StoreError> {
         self.flush_all()?;
         self.log.sync()?;
-        self.commit.lock().frame.seal(self.log.durable());
+        self.commit.lock().frame.seal(self.log.synced());
         self.flush_all()?;
         self.sync()?;
         Ok(())

@@ -2,6 +2,7 @@
 
 use super::buffers;
 use super::format::{Class, SYNC_POINT_BYTES, append_entry, block_room};
+use super::joint::Joint;
 use super::recover::Recovered;
 use super::segment::{Position, SegmentHead, SegmentInfo};
 use crate::lsn::Lsn;
@@ -17,7 +18,7 @@ pub struct LogOptions {
 /// The in-memory end of the log, where entries are framed under the commit lock.
 ///
 /// ```text
-/// sync_point ≤ durable ≤ head = base + offset
+/// sync_point ≤ synced ≤ head = base + offset
 /// `pending` holds the last bytes before the head, which the writer has not taken yet
 /// ```
 #[derive(Debug)]
@@ -44,7 +45,7 @@ pub(super) struct SegmentStart {
 }
 
 /// Bytes taken from a [`Frame`] for writing.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
     pub(super) rolls: Vec<SegmentStart>,
@@ -90,6 +91,18 @@ impl Frame {
     /// `origins` and `vv` are the state before this record.
     #[inline]
     pub fn append(&mut self, parts: [&[u8]; 2], origins: &Origins, vv: &VersionVector) -> Lsn {
+        self.append_part(None, parts, origins, vv)
+    }
+
+    /// Like [`append`](Self::append), for a record that may be a part of a joint write.
+    #[inline]
+    pub fn append_part(
+        &mut self,
+        joint: Option<&Joint>,
+        parts: [&[u8]; 2],
+        origins: &Origins,
+        vv: &VersionVector,
+    ) -> Lsn {
         if self.pending.capacity() == 0 {
             self.pending = buffers::WRITTEN.take();
         }
@@ -98,6 +111,10 @@ impl Frame {
         }
         if self.announced < origins.len() {
             self.announce(origins);
+        }
+        if let Some(joint) = joint {
+            let note = [&joint.encode()[..], &[]];
+            self.offset = append_entry(&mut self.pending, self.offset, Class::SyncPoint, note);
         }
         self.offset = append_entry(&mut self.pending, self.offset, Class::Record, parts);
         self.head()
@@ -135,32 +152,34 @@ impl Frame {
         self.announced = origins.len();
     }
 
-    /// Moves the pending bytes to `batch`. Adds a sync point if `durable` has advanced and the block has room for it,
-    /// because recovery only recognises unfragmented ones.
-    pub(super) fn take(&mut self, durable: Lsn, batch: &mut Batch) {
-        assert!(batch.bytes.is_empty(), "the previous batch is written");
-        assert!(batch.rolls.is_empty(), "the previous segments have begun");
-        let room = block_room(self.offset);
-        if durable > self.sync_point && !self.pending.is_empty() && room >= SYNC_POINT_BYTES {
-            self.append_sync_point(durable);
+    /// Takes the pending bytes, if there are any. Adds a sync point if `synced` has advanced and the block has room for
+    /// it, because recovery only recognises unfragmented ones.
+    pub(super) fn take(&mut self, synced: Lsn) -> Option<Batch> {
+        if self.pending.is_empty() {
+            return None;
         }
-        std::mem::swap(&mut batch.bytes, &mut self.pending);
-        batch.rolls = std::mem::take(&mut self.rolls);
-        batch.end = self.head();
+        if synced > self.sync_point && block_room(self.offset) >= SYNC_POINT_BYTES {
+            self.append_sync_point(synced);
+        }
+        Some(Batch {
+            bytes: std::mem::take(&mut self.pending),
+            rolls: std::mem::take(&mut self.rolls),
+            end: self.head(),
+        })
     }
 
-    fn append_sync_point(&mut self, durable: Lsn) {
+    fn append_sync_point(&mut self, synced: Lsn) {
         assert!(
-            durable <= self.head(),
+            synced <= self.head(),
             "a sync point never claims bytes beyond the head"
         );
-        assert!(durable > self.sync_point, "sync points only grow");
+        assert!(synced > self.sync_point, "sync points only grow");
         assert!(
             block_room(self.offset) >= SYNC_POINT_BYTES,
             "a sync point is never fragmented"
         );
-        self.sync_point = durable;
-        let sync_point = durable.0.to_le_bytes();
+        self.sync_point = synced;
+        let sync_point = synced.0.to_le_bytes();
         self.offset = append_entry(
             &mut self.pending,
             self.offset,
@@ -171,15 +190,15 @@ impl Frame {
 
     /// Appends a final sync point on shutdown, so that recovery can distinguish later damage from a torn tail. Does
     /// nothing if the segment is full or the block has no room.
-    pub fn seal(&mut self, durable: Lsn) {
+    pub fn seal(&mut self, synced: Lsn) {
         let room = block_room(self.offset);
         let is_announced = self.sync_point + SYNC_POINT_BYTES as u64 >= self.head();
-        if durable > self.sync_point
+        if synced > self.sync_point
             && !is_announced
             && room >= SYNC_POINT_BYTES
             && self.offset < self.roll_from
         {
-            self.append_sync_point(durable);
+            self.append_sync_point(synced);
         }
     }
 }

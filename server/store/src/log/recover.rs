@@ -24,7 +24,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use tandem_merge::codec::Reader;
-use tandem_merge::{Origin, OriginIndex, Origins, RecordHeader};
+use tandem_merge::{Origin, OriginIndex, Origins, RecordHeader, VersionVector};
 
 /// A damaged range in the durable part of the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,6 +51,8 @@ pub struct Recovered {
     pub announced: Origins,
     /// Whether the newest segment is damaged, so that the next record starts a new one.
     pub is_damaged: bool,
+    /// Whether the log was just created, so that neither its bytes nor its directories are synced.
+    pub is_new: bool,
     /// All damage other than a torn tail.
     pub corruptions: Vec<Corruption>,
     /// Size of the torn tail that was truncated.
@@ -148,6 +150,7 @@ pub fn scan(
     Ok(Recovered {
         segments: kept.map(|(n, head)| (*n, head.info())).collect(),
         is_damaged: pass.corruptions.iter().any(is_in_newest),
+        is_new: false,
         file: last.file,
         position: Position {
             segment: last.number,
@@ -380,7 +383,41 @@ fn is_announced(record: &[u8], count: usize) -> bool {
     })
 }
 
-/// Creates a new log. Reports missing bytes if the manifest or the sync point shows that one existed.
+/// Writes the head of a segment, and returns its size.
+fn write_head(file: &dyn DiskFile, head: &SegmentHead) -> io::Result<u64> {
+    let mut bytes = Vec::new();
+    let offset = append_entry(&mut bytes, 0, Class::Head, [&head.encode(), &[]]);
+    file.append(0, &bytes).map(|()| offset)
+}
+
+/// Creates the log of a new database, without a sync.
+pub(crate) fn create(disk: &dyn Disk, directory: &Path) -> io::Result<Recovered> {
+    let head = SegmentHead {
+        number: 1,
+        base: Lsn::ZERO,
+        origins: Origins::default(),
+        vv: VersionVector::new(),
+    };
+    let file = disk.create_unsynced(&path_of(directory, head.number))?;
+    let offset = write_head(&*file, &head)?;
+    Ok(Recovered {
+        segments: BTreeMap::from([(head.number, head.info())]),
+        file,
+        position: Position {
+            segment: head.number,
+            offset,
+        },
+        base: head.base,
+        announced: head.origins,
+        is_damaged: false,
+        is_new: true,
+        corruptions: Vec::new(),
+        torn_bytes: 0,
+        unannounced: Vec::new(),
+    })
+}
+
+/// Creates a log where recovery has found none. Reports missing bytes if the manifest or the sync point shows that one existed.
 fn begin(
     disk: &Arc<dyn Disk>,
     directory: &Path,
@@ -392,9 +429,7 @@ fn begin(
         ..first.clone()
     };
     let file = disk.create(&path_of(directory, head.number))?;
-    let mut bytes = Vec::new();
-    let offset = append_entry(&mut bytes, 0, Class::Head, [&head.encode(), &[]]);
-    file.append(0, &bytes)?;
+    let offset = write_head(&*file, &head)?;
     file.sync()?;
     let mut corruptions = Vec::new();
     if head.base > first.base {
@@ -426,6 +461,7 @@ fn begin(
         announced: head.origins,
         // The next entry starts a segment, whose head gives its position.
         is_damaged: lost > 0,
+        is_new: false,
         corruptions,
         torn_bytes: 0,
         unannounced: Vec::new(),

@@ -1,7 +1,8 @@
 //! A histogram of fsync durations.
 
+use crossbeam_utils::atomic::AtomicCell;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::Instant;
 
 /// Upper bounds of the buckets in microseconds. One more bucket is unbounded.
 pub const BOUNDS_US: [u64; 10] = [
@@ -16,14 +17,26 @@ pub const GROUPS: usize = BOUNDS_US.len() + 1;
 pub struct Timing {
     counts: [AtomicU64; GROUPS],
     sum_us: AtomicU64,
+    last_end: AtomicCell<Option<Instant>>,
 }
 
 impl Timing {
-    pub(super) fn note(&self, took: Duration) {
-        let us = took.as_micros() as u64;
+    /// Runs a sync, and notes its duration.
+    pub(super) fn measure<T>(&self, sync: impl FnOnce() -> T) -> T {
+        let begun = Instant::now();
+        let outcome = sync();
+        let end = Instant::now();
+        self.last_end.store(Some(end));
+        let us = (end - begun).as_micros() as u64;
         let group = BOUNDS_US.partition_point(|bound| *bound < us);
         self.counts[group].fetch_add(1, Ordering::Relaxed);
         self.sum_us.fetch_add(us, Ordering::Relaxed);
+        outcome
+    }
+
+    /// Returns when the last sync has ended.
+    pub fn last_end(&self) -> Option<Instant> {
+        self.last_end.load()
     }
 
     /// Returns the counts by bucket, and the sum in microseconds.

@@ -2,12 +2,16 @@
 //!
 //! ```text
 //!  flush:  frame ─ writer ─▶ newest file        no fsync, not even where a segment ends
-//!  sync:   closed files in order, newest file ─▶ durable moves; then the next file is created ahead
+//!  sync:   closed files in order, newest file ─▶ synced moves; then the next file is created ahead
 //! ```
 //!
 //! After a power loss, recovery truncates all unsynced segments as one torn tail.
 
+mod copying;
 mod files;
+mod syncing;
+
+pub(super) use copying::Due;
 
 use super::buffers;
 use super::frame::{Batch, SegmentStart, Tail};
@@ -18,12 +22,11 @@ use super::timing::Timing;
 use crate::disk::{Disk, DiskFile};
 use crate::lsn::{AtomicLsn, Lsn};
 use rustix::io::Errno;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Instant;
 use tandem_lock::{Mutex, order};
 
 /// The reason why the log refuses writes.
@@ -77,11 +80,14 @@ struct Writer {
     base: Lsn,
     /// Bytes written to `file`.
     offset: u64,
-    /// Closed segments that are not durable yet, oldest first.
+    /// Closed segments that are not synced yet, oldest first.
     ended: Vec<Arc<dyn DiskFile>>,
-    batch: Batch,
-    /// Whether `batch` is left over from a write that failed transiently.
-    stuck: bool,
+    /// Batches that wait for space on the disk or for the ring, oldest first.
+    queue: VecDeque<Batch>,
+    /// LSN beyond which no batch is written, because the ring may lack a part of a joint write in it.
+    limit: Lsn,
+    /// Number of joint writes that have begun.
+    joints: u64,
 }
 
 /// Maximum number of closed segments that wait for a sync. Beyond it, writers sync themselves.
@@ -95,10 +101,10 @@ type Numbered = (u64, Arc<dyn DiskFile>);
 /// ```text
 ///  purged ▕ segment n      ▕ n + 1      ▕ newest
 ///  ░░░░░░░▕████████████████▕████████▒▒▒▒▕▒▒▒▒▒▒▒▒▒▒··········     █ on disk  ▒ in the page cache  · in the frame
-///         oldest_lsn     ≤   durable    ≤   written  ≤   head
+///         oldest_lsn     ≤    synced    ≤   written  ≤   head
 /// ```
 ///
-/// All four positions only grow. A new segment has the next number, and begins at the LSN at which the previous one
+/// `durable` lies between `synced` and `written`. All positions only grow. A new segment has the next number, and begins at the LSN at which the previous one
 /// ends. Only recovery from damage leaves gaps.
 ///
 /// Lock order: `syncing`, `writer`, `ahead`.
@@ -118,6 +124,9 @@ pub struct Log {
     readers: Mutex<Vec<Weak<Recent>>>,
     written: AtomicLsn,
     durable: AtomicLsn,
+    synced: AtomicLsn,
+    /// Whether the writer has a limit.
+    is_held: AtomicBool,
     poisoned: AtomicBool,
     /// Whether a full disk poisoned the log.
     starved: AtomicBool,
@@ -139,9 +148,10 @@ impl std::fmt::Debug for Log {
 }
 
 impl Log {
-    /// Continues a recovered log, which is entirely durable.
+    /// Continues a log that was recovered or created.
     pub fn new(disk: Arc<dyn Disk>, directory: PathBuf, recovered: Recovered) -> Self {
         let head = recovered.base + recovered.position.offset;
+        let synced = if recovered.is_new { Lsn::ZERO } else { head };
         Self {
             disk,
             directory,
@@ -151,14 +161,17 @@ impl Log {
                 base: recovered.base,
                 offset: recovered.position.offset,
                 ended: Vec::new(),
-                batch: Batch::default(),
-                stuck: false,
+                queue: VecDeque::new(),
+                limit: Lsn::MAX,
+                joints: 0,
             }),
             syncing: Mutex::new(()),
             ahead: Mutex::new(None),
             readers: Mutex::default(),
             written: AtomicLsn::new(head),
-            durable: AtomicLsn::new(head),
+            durable: AtomicLsn::new(synced),
+            synced: AtomicLsn::new(synced),
+            is_held: AtomicBool::new(false),
             poisoned: AtomicBool::new(false),
             starved: AtomicBool::new(false),
             full: AtomicBool::new(false),
@@ -176,7 +189,19 @@ impl Log {
         self.written.load(Ordering::Acquire)
     }
 
-    /// Returns the LSN up to which the log is synced.
+    /// Returns the LSN up to which the log's own files are synced.
+    #[inline]
+    pub fn synced(&self) -> Lsn {
+        self.synced.load(Ordering::Acquire)
+    }
+
+    /// Whether the end of the log is not written until the ring has a joint write in it.
+    #[inline]
+    pub fn is_held(&self) -> bool {
+        self.is_held.load(Ordering::Acquire)
+    }
+
+    /// Returns the LSN up to which the log survives a power loss, in its files or in the ring.
     #[inline]
     pub fn durable(&self) -> Lsn {
         self.durable.load(Ordering::Acquire)
@@ -221,6 +246,14 @@ impl Log {
         self.poisoned.store(true, Ordering::Release);
     }
 
+    /// Fails if the log refuses writes until a restart.
+    pub fn check_intact(&self) -> Result<(), LogError> {
+        if self.is_poisoned() {
+            return Err(self.poison());
+        }
+        Ok(())
+    }
+
     /// Fails if the log refuses writes.
     pub fn check(&self) -> Result<(), LogError> {
         if self.is_poisoned() {
@@ -234,7 +267,8 @@ impl Log {
         }
     }
 
-    /// Writes the log to the kernel at least up to the LSN `upto`. One caller writes the entries of all threads.
+    /// Writes the log to the kernel at least up to the LSN `upto`, unless it [is held](Self::is_held). One caller
+    /// writes the entries of all threads.
     pub fn flush<T: Tail>(
         &self,
         upto: Lsn,
@@ -247,66 +281,65 @@ impl Log {
         if self.written() >= upto {
             return Ok(());
         }
-        if self.is_poisoned() {
-            return Err(self.poison());
+        self.check_intact()?;
+        self.enqueue(&mut writer, tail);
+        match self.write_queue(&mut writer) {
+            Err(_) if self.written() >= upto => Ok(()),
+            outcome => outcome,
         }
-        let writer = &mut *writer;
-        if !writer.stuck {
-            tail.lock().frame().take(self.durable(), &mut writer.batch);
+    }
+
+    fn enqueue<T: Tail>(&self, writer: &mut Writer, tail: &Mutex<T, order::Commit>) {
+        writer.queue.extend(tail.lock().frame().take(self.synced()));
+    }
+
+    /// Writes the batches up to the limit. One that fails is kept for the next try.
+    fn write_queue(&self, writer: &mut Writer) -> Result<(), LogError> {
+        while let Some(mut batch) = writer.queue.pop_front_if(|it| it.end <= writer.limit) {
+            if let Err(error) = self.write_batch(writer, &mut batch) {
+                writer.queue.push_front(batch);
+                return Err(error);
+            }
+            buffers::WRITTEN.give(batch.bytes);
         }
-        self.write_batch(writer)?;
-        if self.written() < upto {
-            // That was the retry of a stuck batch, and more has been appended since.
-            tail.lock().frame().take(self.durable(), &mut writer.batch);
-            self.write_batch(writer)?;
-        }
-        debug_assert!(
-            self.written() >= upto,
-            "a flush never asks for bytes beyond the head"
-        );
         Ok(())
     }
 
-    fn write_batch(&self, writer: &mut Writer) -> Result<(), LogError> {
+    fn write_batch(&self, writer: &mut Writer, batch: &mut Batch) -> Result<(), LogError> {
         assert_eq!(
-            writer.base + writer.offset + writer.batch.bytes.len() as u64,
-            writer.batch.end,
+            writer.base + writer.offset + batch.bytes.len() as u64,
+            batch.end,
             "a batch continues where the file ends"
         );
-        match self.write_parts(writer) {
+        match self.write_parts(writer, batch) {
             // A failed sync has lost data, even if its cause was a full disk.
             _ if self.is_poisoned() => Err(self.poison()),
             Ok(()) => {
-                writer.stuck = false;
                 self.full.store(false, Ordering::Release);
-                assert!(self.written() <= writer.batch.end, "the log only grows");
+                assert!(self.written() <= batch.end, "the log only grows");
                 assert_eq!(
                     writer.base + writer.offset,
-                    writer.batch.end,
+                    batch.end,
                     "a batch ends at the LSN at which it was framed"
                 );
-                self.written.store(writer.batch.end, Ordering::Release);
-                buffers::WRITTEN.give(std::mem::take(&mut writer.batch.bytes));
+                self.written.store(batch.end, Ordering::Release);
                 Ok(())
             }
-            Err(error) => {
-                if let Some(transient) = LogError::transient(&error) {
-                    return Err(self.defer_batch(writer, transient));
-                }
-                tracing::error!(
-                    error = &error as &dyn std::error::Error,
-                    directory = %self.directory.display(),
-                    "log write failed, refusing writes until restart"
-                );
-                self.poisoned.store(true, Ordering::Release);
-                Err(self.poison())
-            }
+            Err(error) => Err(self.note_failure(&error)),
         }
     }
 
-    /// Keeps the batch for the next try, and refuses writes until one succeeds.
-    fn defer_batch(&self, writer: &mut Writer, obstacle: LogError) -> LogError {
-        writer.stuck = true;
+    /// Refuses writes after one has failed: until the next one succeeds if the error is transient, and else for good.
+    fn note_failure(&self, error: &io::Error) -> LogError {
+        let Some(obstacle) = LogError::transient(error) else {
+            tracing::error!(
+                error = error as &dyn std::error::Error,
+                directory = %self.directory.display(),
+                "log write failed, refusing writes until restart"
+            );
+            self.poisoned.store(true, Ordering::Release);
+            return self.poison();
+        };
         let lacks_descriptor = matches!(obstacle, LogError::NoDescriptor);
         self.lacks_descriptor
             .store(lacks_descriptor, Ordering::Release);
@@ -322,11 +355,11 @@ impl Log {
 
     /// Writes the batch, and removes the written parts from it. A retry therefore continues where an error stopped it,
     /// and overwrites a partial write in place.
-    fn write_parts(&self, writer: &mut Writer) -> io::Result<()> {
-        while let Some(roll) = writer.batch.rolls.first() {
+    fn write_parts(&self, writer: &mut Writer, batch: &mut Batch) -> io::Result<()> {
+        while let Some(roll) = batch.rolls.first() {
             let at = roll.at;
-            self.write_at(writer, at)?;
-            for later in &mut writer.batch.rolls {
+            self.write_at(writer, batch, at)?;
+            for later in &mut batch.rolls {
                 later.at -= at;
             }
             // A closed segment normally waits for the next sync, and keeps its file open until then. If syncs fall
@@ -335,7 +368,7 @@ impl Log {
             if !waits {
                 self.sync_file(&*writer.file).map_err(io::Error::other)?;
             }
-            let Some(SegmentStart { segment: info, .. }) = writer.batch.rolls.first() else {
+            let Some(SegmentStart { segment: info, .. }) = batch.rolls.first() else {
                 break;
             };
             assert_eq!(
@@ -355,25 +388,25 @@ impl Log {
                 writer.ended.push(ended);
             }
             writer.offset = 0;
-            writer.batch.rolls.remove(0);
+            batch.rolls.remove(0);
         }
-        let rest = writer.batch.bytes.len();
-        self.write_at(writer, rest)
+        let rest = batch.bytes.len();
+        self.write_at(writer, batch, rest)
     }
 
     /// Writes the first `count` bytes of the batch to the newest segment, and removes them.
-    fn write_at(&self, writer: &mut Writer, count: usize) -> io::Result<()> {
+    fn write_at(&self, writer: &mut Writer, batch: &mut Batch, count: usize) -> io::Result<()> {
         if count == 0 {
             return Ok(());
         }
-        let bytes = &writer.batch.bytes[..count];
+        let bytes = &batch.bytes[..count];
         writer.file.append(writer.offset, bytes)?;
         // The beginning of a segment is not copied, so that no copy spans two segments.
         if writer.offset > 0 {
             self.copy_to_readers(writer.base + writer.offset, bytes);
         }
         writer.offset += count as u64;
-        writer.batch.bytes.drain(..count);
+        batch.bytes.drain(..count);
         Ok(())
     }
 
@@ -411,75 +444,5 @@ impl Log {
         assert!(replaced.is_none(), "a segment begins once");
         self.newest.store(info.number, Ordering::Release);
         Ok(file)
-    }
-
-    /// Syncs everything written so far and returns the durable LSN. A failure poisons the log: the kernel may have
-    /// dropped the dirty pages, so a retry could succeed without saving them (fsyncgate).
-    pub fn sync(&self) -> Result<Lsn, LogError> {
-        let _one_at_a_time = self.syncing.lock();
-        if self.is_poisoned() {
-            return Err(self.poison());
-        }
-        // The position and the files are taken together, so the files hold every byte up to it. Writes continue during
-        // the fsync, and become durable with the next one.
-        let mut writer = self.writer.lock();
-        let upto = self.written();
-        assert!(self.durable() <= upto, "only written bytes are durable");
-        if upto == self.durable() {
-            return Ok(upto);
-        }
-        let ended = std::mem::take(&mut writer.ended);
-        let newest = Arc::clone(&writer.file);
-        drop(writer);
-
-        for file in ended.iter().chain([&newest]) {
-            self.sync_file(&**file)?;
-        }
-        // A writer may have synced one of these files meanwhile, and received the error that this sync would have got.
-        if self.is_poisoned() {
-            return Err(self.poison());
-        }
-        self.syncs.fetch_add(1, Ordering::Relaxed);
-        self.durable.fetch_max(upto, Ordering::AcqRel);
-        assert!(
-            self.durable() <= self.written(),
-            "only written bytes become durable"
-        );
-        self.create_ahead();
-        Ok(self.durable())
-    }
-
-    /// Creates the file of the next segment, so that no writer has to. Errors resurface when that segment begins.
-    fn create_ahead(&self) {
-        let mut ahead = self.ahead.lock();
-        if ahead.is_none() {
-            let number = self.newest() + 1;
-            let created = self.disk.create(&path_of(&self.directory, number));
-            if created.is_ok() {
-                *ahead = Some(number);
-            }
-        }
-    }
-
-    /// Whether a closed segment is waiting for a sync.
-    pub fn has_ended(&self) -> bool {
-        !self.writer.lock().ended.is_empty()
-    }
-
-    fn sync_file(&self, file: &dyn DiskFile) -> Result<(), LogError> {
-        let begun = Instant::now();
-        let done = file.sync();
-        self.timing.note(begun.elapsed());
-        done.map_err(|error| {
-            tracing::error!(
-                error = &error as &dyn std::error::Error,
-                directory = %self.directory.display(),
-                "fsync failed, refusing writes until restart"
-            );
-            self.starved
-                .store(is_out_of_space(&error), Ordering::Release);
-            self.poisoned.store(true, Ordering::Release);
-            self.poison()
-        })
     }
 }

@@ -8,9 +8,7 @@ use tandem_merge::{History, RecordHeader, VersionVector};
 use super::error::RepairError;
 use crate::background::yield_core;
 use crate::database::{Database, Upkeep};
-use crate::error::StoreError;
 use crate::log::{Class, LogReader};
-use crate::manifest::Manifest;
 use crate::tree::Tree;
 
 /// A consistent view of a database. The tree has the effects of all records up to `replay_from`, and none after `head`.
@@ -100,8 +98,7 @@ pub(super) fn is_recoverable(database: &Database) -> bool {
 
 /// Returns the history of the last checkpoint, with all origins that are known now.
 pub(super) fn saved_history(database: &Database, upkeep: &Upkeep) -> Result<History, RepairError> {
-    let loaded = Manifest::load(&*database.disk, &database.directory);
-    let Ok(Some((manifest, _))) = loaded.map_err(StoreError::io("read the manifest"))? else {
+    let Some(manifest) = database.load_manifest()? else {
         return Err(RepairError::Incomplete);
     };
     if manifest.tree != database.cells.tree().name() || manifest.replay_from != upkeep.replay_from {

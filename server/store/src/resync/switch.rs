@@ -152,7 +152,7 @@ pub(super) fn switch_replaced(database: &Database, side: &mut Side) -> Result<()
         database.flush_all()?;
         database.log.sync()?;
         let commit = database.commit();
-        if commit.head() == database.log.durable() {
+        if commit.head() == database.log.synced() {
             break commit;
         }
     };

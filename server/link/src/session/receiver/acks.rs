@@ -20,7 +20,7 @@ use tandem_store::{Database, Lsn};
 pub const ACK_PERIOD_MS: u64 = 250;
 /// Interval between pings to the source.
 const PING_PERIOD_MS: u64 = 1_000;
-/// Age of unsynced records at which the link syncs the log itself.
+/// Age of unsynced records at which the link asks for a sync.
 const SYNC_AGE_MS: u64 = 1_000;
 /// Largest number of batches that wait for a sync. Beyond it, the two newest are merged.
 const PENDING_MAX: usize = 4_096;
@@ -40,6 +40,9 @@ struct DatabaseAcks {
     durable_lsn: Lsn,
     /// Batches that are not durable yet: local LSN after the batch, the source's LSN after it, and time of arrival.
     pending: VecDeque<(Lsn, Lsn, u64)>,
+    /// Batches that a [held](tandem_store::log::Log::is_held) log has not written, so that a crash would lose them:
+    /// local LSN after the batch, the source's LSN after it, and the rows of its ack.
+    unwritten: VecDeque<(Lsn, Lsn, Rows)>,
     /// Whether a full resync is in progress. Until it switches to the new state, no `Held` report is sent.
     is_filling: bool,
     /// Last report of what the local group holds durably.
@@ -91,6 +94,7 @@ impl Acks {
             applied_lsn: Lsn::ZERO,
             durable_lsn: Lsn::ZERO,
             pending: VecDeque::new(),
+            unwritten: VecDeque::new(),
             is_filling,
             reported: None,
             preparation: Preparation::Absent,
@@ -122,13 +126,17 @@ impl Acks {
             }
             (rows, commit.head())
         };
-        account.applied_lsn = account.applied_lsn.max(source_lsn);
         if account.pending.len() >= PENDING_MAX {
             account.pending.pop_back();
         }
         account.pending.push_back((head, source_lsn, now.uptime_ms));
-        account.settle();
         account.report_merge(&self.merges, out);
+        if account.database.log.is_held() || !account.unwritten.is_empty() {
+            account.unwritten.push_back((head, source_lsn, rows));
+            return account.advance(out);
+        }
+        account.applied_lsn = account.applied_lsn.max(source_lsn);
+        account.settle();
         account.ack(rows, out);
     }
 
@@ -162,6 +170,7 @@ impl Acks {
             .encode(out);
         }
         account.pending.clear();
+        account.unwritten.clear();
         account.is_filling = false;
         account.applied_lsn = account.applied_lsn.max(source_lsn);
         account.durable_lsn = account.durable_lsn.max(source_lsn);
@@ -171,9 +180,7 @@ impl Acks {
     /// Appends acks for records that have become durable since the last call.
     pub fn durable(&self, out: &mut Vec<u8>) {
         for account in self.accounts.lock().values_mut() {
-            if account.settle() {
-                account.ack(Vec::new(), out);
-            }
+            account.advance(out);
         }
     }
 
@@ -229,32 +236,13 @@ impl Acks {
         }
     }
 
-    /// Whether a received record has been unsynced for so long that the link has to sync it.
+    /// Whether a received record has been unsynced for so long that the link has to ask for a sync.
     pub fn wants_sync(&self, now: Now) -> bool {
         let accounts = self.accounts.lock();
         let oldest = accounts.values().filter_map(|one| one.pending.front());
         oldest
             .into_iter()
             .any(|(_, _, at)| now.since(*at) >= SYNC_AGE_MS)
-    }
-
-    /// Syncs all received records. Blocks.
-    pub fn sync(&self) {
-        let databases: Vec<_> = self
-            .accounts
-            .lock()
-            .values()
-            .map(|account| Arc::clone(&account.database))
-            .collect();
-        for database in databases {
-            if let Err(error) = database.sync() {
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    database = database.number.0,
-                    "failed to sync received records"
-                );
-            }
-        }
     }
 }
 
@@ -268,17 +256,33 @@ impl DatabaseAcks {
     }
 
     fn has_news(&self) -> bool {
-        let durable = self.database.log.durable();
-        let oldest = self.pending.front();
-        oldest.is_some_and(|(own, _, _)| *own <= durable)
+        let log = &self.database.log;
+        (self.pending.front()).is_some_and(|(own, _, _)| *own <= log.durable())
+            || (self.unwritten.front()).is_some_and(|(own, _, _)| *own <= log.written())
+    }
+
+    /// Appends an ack if batches have been written or have become durable since the last one.
+    fn advance(&mut self, out: &mut Vec<u8>) {
+        let (written, before) = (self.database.log.written(), self.applied_lsn);
+        let mut rows = BTreeMap::new();
+        while let Some((_, source_lsn, more)) =
+            self.unwritten.pop_front_if(|(own, _, _)| *own <= written)
+        {
+            self.applied_lsn = self.applied_lsn.max(source_lsn);
+            rows.extend(more);
+        }
+        if self.settle() || self.applied_lsn > before || !rows.is_empty() {
+            self.ack(rows.into_iter().collect(), out);
+        }
     }
 
     /// Advances the durable position. Returns whether it has moved.
     fn settle(&mut self) -> bool {
         let (durable, before) = (self.database.log.durable(), self.durable_lsn);
-        while let Some((_, source_lsn, _)) =
-            self.pending.pop_front_if(|(own, _, _)| *own <= durable)
-        {
+        let is_due = |(own, source_lsn, _): &mut (Lsn, Lsn, u64)| {
+            *own <= durable && *source_lsn <= self.applied_lsn
+        };
+        while let Some((_, source_lsn, _)) = self.pending.pop_front_if(is_due) {
             self.durable_lsn = self.durable_lsn.max(source_lsn);
         }
         self.durable_lsn > before

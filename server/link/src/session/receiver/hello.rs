@@ -20,7 +20,7 @@ pub fn held_databases(
     }
     if kind == LinkKind::Replica && store.is_partitioned() {
         // The source counts the records in a hello as synced, and a move relies on that. A log that fails ends the link.
-        store.opened().for_each(|it| drop(it.sync()));
+        drop(store.make_durable());
     }
     let held = store.opened().chain(store.leftovers()).map(|database| {
         let commit = database.commit();

@@ -36,10 +36,10 @@ pub struct Progress {
     pub applied: u64,
     /// Records that were present already.
     pub duplicates: u64,
-    /// Database whose log has grown.
-    pub appended: Option<StoredDatabase>,
-    /// Database and LSN in the source's log up to which it was received.
-    pub received: Option<(StoredDatabase, Lsn)>,
+    /// Databases whose logs have grown.
+    pub appended: Vec<StoredDatabase>,
+    /// Databases, each with the LSN in the source's log up to which it was received.
+    pub received: Vec<(StoredDatabase, Lsn)>,
     /// Full resyncs that are complete.
     pub switched: Vec<Switched>,
     /// Whether a commit point has moved.
@@ -62,13 +62,15 @@ pub struct Progress {
 /// complete.
 pub struct ReceiverSession {
     pub(super) endpoint: Arc<Endpoint>,
-    kind: LinkKind,
+    pub(super) kind: LinkKind,
     source_id: InstanceId,
     source_run: u64,
     /// Keeps the source of a replica in its [chain](Endpoint::chain).
     _followed: Option<Arc<Linked>>,
     /// The group of a replica in Async mode.
-    async_group: Option<ServerId>,
+    pub(super) async_group: Option<ServerId>,
+    /// The parts of a joint write that have arrived.
+    pub(super) parts: Vec<(StoredDatabase, Lsn, Vec<u8>)>,
     pub(super) databases: BTreeMap<StoredDatabase, Incoming>,
     refused: BTreeMap<StoredDatabase, Refusal>,
     pub(super) acks: Arc<Acks>,
@@ -121,6 +123,7 @@ impl ReceiverSession {
             _followed: is_replica.then(|| endpoint.chain.link_source(&welcome.instance_id)),
             async_group: is_async_replica.then_some(welcome.server_id),
             source_id: welcome.instance_id.clone(),
+            parts: Vec::new(),
             databases: BTreeMap::new(),
             refused: BTreeMap::new(),
             acks: Arc::new(Acks::new(
@@ -352,7 +355,7 @@ impl ReceiverSession {
 
     /// Whether the leader counts records only once they are synced.
     pub fn must_sync(&self) -> bool {
-        self.voting.as_ref().is_some_and(|it| it.is_durable)
+        (self.voting.as_ref()).is_some_and(|it| it.is_durable || it.has_voted_durable)
     }
 
     fn has_caught_up(&self, host: &dyn Host) -> bool {
@@ -415,6 +418,15 @@ impl ReceiverSession {
                 lsn,
                 packed,
             } => self.records(host, database, (lsn, packed), now, out),
+            Message::Part {
+                database,
+                lsn,
+                is_last,
+                record,
+            } => {
+                self.parts.push((database, lsn, record.to_vec()));
+                self.take_parts(host, is_last, now, out)
+            }
             // A database that the source has opened since the handshake is announced with its first origin.
             Message::Head { database, rows, .. }
                 if rows.is_empty() && !self.databases.contains_key(&database) =>
@@ -531,8 +543,8 @@ impl ReceiverSession {
         self.progress.has_repeated_merge |= delivered.has_merged;
         self.progress.applied += delivered.applied;
         self.progress.duplicates += delivered.duplicates;
-        self.progress.appended = Some(number);
-        database.flush(delivered.end)?;
+        self.progress.appended.push(number);
+        database.begin_flush(delivered.end)?;
         outcome?;
         self.acknowledge(number, lsn, now, out);
         Ok(())
@@ -560,8 +572,14 @@ impl ReceiverSession {
         Ok(())
     }
 
-    fn acknowledge(&mut self, number: StoredDatabase, lsn: Lsn, now: Now, out: &mut Vec<u8>) {
-        self.progress.received = Some((number, lsn));
+    pub(super) fn acknowledge(
+        &mut self,
+        number: StoredDatabase,
+        lsn: Lsn,
+        now: Now,
+        out: &mut Vec<u8>,
+    ) {
+        self.progress.received.push((number, lsn));
         self.note_received(number, lsn);
         self.acks.applied(number, lsn, now, out);
     }

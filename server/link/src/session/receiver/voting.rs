@@ -32,6 +32,8 @@ pub(super) struct Voting {
     beacon_ms: Option<u64>,
     /// Whether the leader counts only synced records.
     pub(super) is_durable: bool,
+    /// Whether the last vote has said that only the synced records of this voter count.
+    pub(super) has_voted_durable: bool,
     pub(super) has_voted: bool,
     /// For each database, the batches that are not committed, oldest first.
     batches: BTreeMap<StoredDatabase, VecDeque<BatchEnd>>,
@@ -56,9 +58,8 @@ impl Voting {
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
         if let Some(asked_ms) = self.beacon_ms.take() {
-            let is_durable = self.is_durable;
-            quorum.vote(store, !self.has_voted, is_durable, now.uptime_ms)?;
-            self.has_voted = true;
+            let is_durable = quorum.vote(store, self.is_durable, now.uptime_ms)?;
+            (self.has_voted, self.has_voted_durable) = (true, is_durable);
             Message::Vote {
                 asked_ms,
                 is_durable,

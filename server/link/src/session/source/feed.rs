@@ -7,22 +7,27 @@
 //!
 //! A receiver is first asked for its bookmark, and also gets the log during the scan.
 
+mod full_resync;
+mod parts;
+
+pub(super) use parts::{ready_joint, send_joint};
+
 use super::receiver::Receiver;
 use super::scanning::Scanning;
 use super::settings::{BatchSizes, BeginScan};
 use super::survivors::Survivors;
 use crate::message::{FRAME_BYTES_MAX, FullMode, Message, RecordsFrame, Verdict};
-use crate::session::endpoint::{Endpoint, Permit, count};
+use crate::session::endpoint::{Endpoint, Permit};
 use crate::session::origins::announce_origins;
 use crate::session::view::{SharedView, View};
+use parts::Part;
 use std::sync::Arc;
 use tandem_merge::record::{peek, without_merge_step};
 use tandem_merge::{Dot, OriginIndex, VersionVector};
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkState;
 use tandem_store::database::Sending;
-use tandem_store::log::{Class, LogReader, ReadError, RecentBudget};
-use tandem_store::resync::Source;
+use tandem_store::log::{Class, Joint, LogReader, ReadError, RecentBudget};
 use tandem_store::{Database, Lsn, StoreError};
 
 /// Size limit of records on a link. Only logs of releases without a record limit contain larger ones.
@@ -136,6 +141,12 @@ pub(super) struct Feed {
     turn: Option<Permit>,
     /// Present if new records are kept in memory for the receiver.
     budget: Option<RecentBudget>,
+    /// Whether the receiver gets the parts of a joint write together.
+    joins_parts: bool,
+    /// The joint write of which the next record is a part.
+    noted: Option<Joint>,
+    /// A record that waits for the other parts. Nothing after it is read meanwhile.
+    part: Option<Part>,
 }
 
 impl Feed {
@@ -185,6 +196,9 @@ impl Feed {
             _sending: sending,
             turn: None,
             budget: None,
+            joins_parts: false,
+            noted: None,
+            part: None,
         })
     }
 
@@ -193,9 +207,9 @@ impl Feed {
         self.budget = Some(budget);
     }
 
-    /// Returns the LSN that is read next.
+    /// Returns the LSN that is sent next.
     pub(super) fn lsn(&self) -> Lsn {
-        self.reader.lsn()
+        self.part.as_ref().map_or(self.reader.lsn(), |it| it.start)
     }
 
     /// Returns the LSN up to which the log can be sent.
@@ -223,6 +237,7 @@ impl Feed {
 
     fn can_send_log(&self, receiver: &Receiver) -> bool {
         self.reader.lsn() < self.limit()
+            && self.part.is_none()
             && receiver.progress(self.database.number, |it| it.window.is_open()) == Some(true)
     }
 
@@ -333,72 +348,6 @@ impl Feed {
         Ok(true)
     }
 
-    /// Begins a full resync, or continues the one of the receiver's bookmark.
-    fn open_source(
-        &mut self,
-        mode: FullMode,
-        endpoint: &Endpoint,
-        receiver: &Receiver,
-        out: &mut Vec<u8>,
-    ) -> Result<Source, FeedError> {
-        let database = self.database.number;
-        let mut source = Source::begin(&self.database)?;
-        // Origins are announced before the scanned objects that refer to them.
-        self.announce(receiver, out)?;
-        let bookmark = receiver.progress(database, |it| it.bookmark.take());
-        if let Some(logged) = bookmark.flatten().and_then(|it| source.skip_to(&it)) {
-            self.logged = logged;
-            Message::FullResumed { database }.encode(out);
-        } else {
-            self.logged = source.history().vv.clone();
-            let mut history = Vec::new();
-            source.history().encode(&mut history);
-            Message::FullBegin {
-                database,
-                mode,
-                bytes: source.bytes(),
-                history: &history,
-            }
-            .encode(out);
-            count(&endpoint.served.full);
-        }
-        self.reader = LogReader::open(Arc::clone(&self.database.log), source.lsn())?;
-        receiver.progress(database, |it| it.scan_lsn = Some(source.lsn()));
-        Ok(source)
-    }
-
-    /// Appends new records and the next frames of the scan, and notices its end.
-    fn scan(&mut self, receiver: &Receiver, out: &mut Vec<u8>) -> Result<(), FeedError> {
-        let is_due = matches!(&self.stage, Stage::Scan(it) if it.is_due(receiver));
-        let mut is_log_sent = true;
-        let before = out.len();
-        if !is_due && self.can_send_log(receiver) {
-            let limit = self.limit();
-            self.records(receiver, limit, out)?;
-            is_log_sent = self.reader.lsn() >= limit;
-        }
-        let Stage::Scan(scanning) = &mut self.stage else {
-            unreachable!("outlines and slices are sent only during the scan");
-        };
-        // The log goes first, because it may be purged, while the scan can wait.
-        if !is_log_sent {
-            scanning.yield_to(out.len() - before);
-            return Ok(());
-        }
-        let frames = scanning.next_frames(receiver)?;
-        let is_done = scanning.is_done();
-        if !frames.is_empty() {
-            self.announce(receiver, out)?;
-            out.extend_from_slice(&frames);
-        }
-        if is_done {
-            let commit = self.database.commit();
-            self.floor = self.database.last_record();
-            self.stage = Stage::Scanned(commit.history.vv.clone());
-        }
-        Ok(())
-    }
-
     /// Appends a batch of the records up to `limit`, after announcing their origins.
     fn records(
         &mut self,
@@ -432,6 +381,7 @@ impl Feed {
                     return Err(give_up(&self.database, start));
                 }
                 let (origin, sequence) = peek(entry.payload)?;
+                let joint = self.noted.take();
                 let is_lost = |all: &Survivors| !all.include(entry.start, Dot { origin, sequence });
                 if self.survivors.as_ref().is_some_and(is_lost) {
                     continue;
@@ -443,9 +393,15 @@ impl Feed {
                         frame.push(out, &without_merge_step(entry.payload)?);
                     }
                 } else if !view.holds(origin, sequence) {
+                    if let Some(joint) = joint {
+                        self.part = Some(Part::new(joint, &entry));
+                        break;
+                    }
                     echoes += u64::from(self.own == Some(origin));
                     frame.push(out, &receiver.form_of(entry.payload)?);
                 }
+            } else if self.joins_parts {
+                self.noted = Joint::noted_in(&entry);
             }
             let is_full =
                 frame.count() >= self.sizes.records || frame.bytes(out) >= self.sizes.bytes;
@@ -454,7 +410,7 @@ impl Feed {
             }
         }
         self.reader.rest();
-        let (lsn, bytes) = (self.reader.lsn(), frame.bytes(out));
+        let (lsn, bytes) = (self.lsn(), frame.bytes(out));
         let sent = frame.finish(out, lsn);
         if sent > 0 {
             self.passed_lsn = lsn;
@@ -542,7 +498,7 @@ impl Feed {
             })
             .map(|(index, row)| (index, row.high))
             .collect();
-        let lsn = self.reader.lsn();
+        let lsn = self.lsn();
         if rows.is_empty() && lsn == self.passed_lsn {
             return Ok(());
         }

@@ -1,6 +1,6 @@
 //! Sends all databases to one receiver, each within its window.
 
-use super::feed::{Audience, Backlog, Feed, FeedError};
+use super::feed::{Audience, Backlog, Feed, FeedError, ready_joint, send_joint};
 use super::prefix::{Prefix, PrefixFeed};
 use super::progress::DatabaseProgress;
 use super::pulse::Pulse;
@@ -224,6 +224,9 @@ impl SourceSession {
         if audience == Audience::Follower {
             feed.keep_recent(self.budget.clone());
         }
+        if self.receiver.kind != LinkKind::Peer && !hello.version.is_previous() {
+            feed.join_parts();
+        }
         let numbering = theirs.map_or_else(Vec::new, |held| {
             held.origins.iter().map(|(_, origin)| origin).collect()
         });
@@ -273,10 +276,31 @@ impl SourceSession {
             || self.prefixes.iter().any(|it| it.is_ready(&self.receiver))
     }
 
+    /// Returns the number of a joint write that can be sent.
+    fn ready_joint(&self, store: &Store) -> Option<u64> {
+        if !self.feeds.values().any(Feed::has_part) || self.new_databases(store).next().is_some() {
+            return None;
+        }
+        ready_joint(&self.feeds)
+    }
+
+    /// Appends a joint write, if one can be sent. Returns whether it did.
+    fn step_joint(&mut self, store: &Store, now: Now, out: &mut Vec<u8>) -> bool {
+        let Some(number) = self.ready_joint(store) else {
+            return false;
+        };
+        send_joint(&mut self.feeds, number, &self.receiver, out);
+        if let Some(pulse) = &mut self.pulse {
+            pulse.sent_records(now);
+        }
+        true
+    }
+
     /// Whether [`step`](Self::step) has work now. A full resync that waits for a permit can become
     /// ready without an event, so the caller should check once a second.
     pub fn is_ready(&self, store: &Store) -> bool {
         self.has_other_work(store)
+            || self.ready_joint(store).is_some()
             || self
                 .feeds
                 .values()
@@ -299,6 +323,9 @@ impl SourceSession {
             .find(|it| it.is_ready(&self.receiver))
         {
             prefix.step(&self.receiver, self.settings.sizes, out);
+            return Ok(true);
+        }
+        if self.step_joint(store, now, out) {
             return Ok(true);
         }
         let next = self.last.next();
@@ -336,6 +363,9 @@ impl SourceSession {
         let mut backlog = Backlog::Empty;
         for feed in self.feeds.values_mut() {
             backlog = backlog.max(feed.step_in_memory(&self.endpoint, &self.receiver, out)?);
+        }
+        if self.step_joint(store, now, out) {
+            backlog = backlog.max(Backlog::InMemory);
         }
         if out.len() > before
             && let Some(pulse) = &mut self.pulse

@@ -37,7 +37,7 @@ pub(crate) trait Caller {
     ) -> Result<(), Self::Denial>;
 
     /// Checks whether the role of this instance allows a write.
-    fn check_role(&self, context: &Context<'_>, spec: &CommandSpec) -> Result<(), Self::Denial>;
+    fn check_role(&self, context: &Context<'_>) -> Result<(), Self::Denial>;
 
     /// Returns the error for writes that add data, if there is no room for them.
     fn lack_of_room(&self, _server: &Server) -> Option<&'static Refusal> {

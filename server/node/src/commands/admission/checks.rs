@@ -2,7 +2,7 @@
 
 use crate::commands::step::Request;
 use crate::state::server::Server;
-use tandem_proto::command::{Chosen, CommandSpec, Flags, Rules};
+use tandem_proto::command::{Chosen, CommandSpec, Flags};
 use tandem_proto::{Code, Refusal};
 use tandem_store::hash::KEY_BYTES_MAX;
 
@@ -61,17 +61,4 @@ pub(super) fn check_imported(server: &Server, request: Request<'_>) -> Result<()
         ));
     }
     Ok(())
-}
-
-/// Checks whether this instance accepts a write command in a transaction or a script.
-#[inline]
-pub(super) fn check_atomic_write(server: &Server, spec: &CommandSpec) -> Result<(), Refusal> {
-    if spec.rules.contains(Rules::ALONE_IN_QUORUM) && server.instance.quorum.is_member() {
-        return Err(Refusal::fixed(
-            Code::Err,
-            "in quorum mode, MOVE has to wait for a majority, which a transaction or a script cannot; send it alone, \
-             or use COPY with DB, and DEL afterwards",
-        ));
-    }
-    server.accepts_writes()
 }

@@ -2,8 +2,7 @@
 
 use super::caller::Caller;
 use super::checks::{
-    check_atomic_write, check_imported, check_key_sizes, is_too_stale, is_well_formed,
-    needs_whole_data,
+    check_imported, check_key_sizes, is_too_stale, is_well_formed, needs_whole_data,
 };
 use super::denial::Denial;
 use super::{majority, pause, stale_writes, throttling};
@@ -93,10 +92,10 @@ impl Caller for Client {
         if waits_for_subscribers(context, spec) {
             return Err(Denial::Postponed);
         }
-        if let Some(paused) = context.session.paused(context.server)
+        if let Some(paused) = context.server.paused()
             && pause::has_to_wait(context, paused, request)
         {
-            context.session.wait_for_pause(paused);
+            context.session.awaited.pause = Some(paused);
             return Err(Denial::Postponed);
         }
         if context.turn.quorum.gate != Gate::Open && spec.shows_data(request.args) {
@@ -109,11 +108,8 @@ impl Caller for Client {
     }
 
     #[inline]
-    fn check_role(&self, context: &Context<'_>, spec: &CommandSpec) -> Result<(), Denial> {
-        let checked = match context.session.transaction {
-            Some(_) => check_atomic_write(context.server, spec),
-            None => context.server.accepts_writes(),
-        };
+    fn check_role(&self, context: &Context<'_>) -> Result<(), Denial> {
+        let checked = context.server.accepts_writes();
         checked.map_err(|refusal| deny_write(context, refusal))
     }
 
@@ -141,7 +137,7 @@ impl Caller for Client {
         context.session.route.changes_roles |= spec.rules.contains(Rules::CHANGES_ROLE);
         let awaited = &mut context.session.awaited;
         if spec.shows_data(request.args) {
-            awaited.shown.get_or_insert(context.turn.quorum.generation);
+            awaited.show(context.turn.quorum.generation);
         }
         if !spec.is_write() && !spec.flags.contains(Flags::READONLY) {
             awaited.stake = Stake::SideEffect;

@@ -8,7 +8,7 @@ use crate::state::session::Session;
 use tandem_instance::identity::StoredRole;
 use tandem_instance::patience::{Patience, Stake};
 use tandem_link::quorum::Gate;
-use tandem_proto::command::{CommandSpec, Flags, Rules};
+use tandem_proto::command::{CommandSpec, Flags, Mode, Rules};
 use tandem_proto::{Code, Refusal};
 
 const UNCONFIRMED_DATA: Refusal = Refusal::fixed(
@@ -33,6 +33,13 @@ const NOT_RUN: Refusal = Refusal::fixed(
 pub(super) fn check_gate(context: &mut Context<'_>, spec: &CommandSpec) -> Result<(), Denial> {
     let instance = &context.server.instance;
     let quorum = &context.turn.quorum;
+    // Only late replies have closed the gate, and a read does not wait for those of other keys.
+    if spec.mode == Mode::Data
+        && spec.flags.contains(Flags::READONLY)
+        && instance.gate() == Gate::Open
+    {
+        return Ok(());
+    }
     if let Err(refusal) = context.server.check_room_for_role() {
         return Err(Denial::aborting(spec, refusal));
     }

@@ -17,23 +17,13 @@ pub(super) fn has_to_wait(context: &mut Context<'_>, paused: Paused, request: Re
         Paused::All => {
             !spec.flags.contains(Flags::ADMIN) && !spec.rules.contains(Rules::WHILE_PAUSED)
         }
-        // A `MOVE` that has begun would write after the reply to the command that pauses.
-        Paused::Data => spec.shows_data(request.args) || begins_pause(request),
+        Paused::Data => spec.shows_data(request.args),
         Paused::Writes => false,
     };
     waits_as_read
         || runs_any(context.session, request, |one| {
             waits_as_write(context.server, one, context.turn)
         })
-}
-
-fn begins_pause(request: Request<'_>) -> bool {
-    let is_abort = |word: &&[u8]| word.eq_ignore_ascii_case(b"abort");
-    match request.spec().id {
-        CommandId::Client => request.named.is_one_of(&["pause"]),
-        CommandId::Failover => !request.args.iter().any(is_abort),
-        _ => false,
-    }
 }
 
 /// Whether a request runs a command that passes `test`. A command of a transaction runs at `EXEC`, not when it is

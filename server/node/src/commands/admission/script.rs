@@ -1,7 +1,7 @@
 //! Admission of a script and its commands, with the order of checks and the wording of Redis's `script.c`.
 
 use super::caller::Caller;
-use super::checks::{check_atomic_write, check_key_sizes, is_too_stale, is_well_formed};
+use super::checks::{check_key_sizes, is_too_stale, is_well_formed};
 use crate::commands::context::Context;
 use crate::commands::resolve;
 use crate::commands::step::{Request, Step};
@@ -165,8 +165,11 @@ impl Caller for Script {
         Ok(())
     }
 
-    fn check_role(&self, context: &Context<'_>, spec: &CommandSpec) -> Result<(), ScriptDenial> {
-        check_atomic_write(context.server, spec).map_err(ScriptDenial::Rejected)
+    fn check_role(&self, context: &Context<'_>) -> Result<(), ScriptDenial> {
+        context
+            .server
+            .accepts_writes()
+            .map_err(ScriptDenial::Rejected)
     }
 
     fn lack_of_room(&self, _server: &Server) -> Option<&'static Refusal> {

@@ -6,7 +6,7 @@ use crate::commands::context::Context;
 use crate::commands::step::{Request, Step};
 use crate::state::session::{Login, Session};
 use std::fmt::Display;
-use tandem_proto::command::{CommandSpec, Flags, Named, Rules};
+use tandem_proto::command::{Flags, Named, Rules};
 use tandem_proto::{Code, Refusal};
 
 /// Whether a command that the client could run by itself may also be queued.
@@ -72,7 +72,7 @@ impl Caller for Exec {
         Ok(check_imported(context.server, request)?)
     }
 
-    fn check_role(&self, context: &Context<'_>, _spec: &CommandSpec) -> Result<(), Discarded> {
+    fn check_role(&self, context: &Context<'_>) -> Result<(), Discarded> {
         context.server.accepts_writes().map_err(Discarded::from)
     }
 }

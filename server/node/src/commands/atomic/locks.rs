@@ -149,7 +149,7 @@ impl<'k> Needs<'k> {
 }
 
 /// Whether the keys that a command reads depend on stored data, as for `SORT` with a pattern.
-pub(super) fn has_dynamic_keys(id: CommandId, args: &[&[u8]]) -> bool {
+pub(crate) fn has_dynamic_keys(id: CommandId, args: &[&[u8]]) -> bool {
     let has_star = |arg: &&[u8]| arg.contains(&b'*');
     matches!(id, CommandId::Sort | CommandId::SortRo) && args[2..].iter().any(has_star)
 }

@@ -67,7 +67,7 @@ fn run_in_background(server: &Arc<Server>, session: &Session, databases: Vec<Arc
         });
         inbox.send(Message::Reply(ticket, bytes, writes));
         // The reply waits for a sync if `appendfsync` says so.
-        shared.log_grew();
+        shared.instance.announce_log();
     });
 }
 
@@ -116,7 +116,7 @@ async fn step(
         };
         let bytes = receipt.lsn.bytes_since(database.log.written());
         database.flush(receipt.lsn)?;
-        server.log_grew();
+        server.instance.announce_log();
         serve_ready(&server.instance, &server.frontend, database)?;
         server.instance.pressure.wrote(bytes * MEMORY_PER_LOG_BYTE);
         Ok(Some(receipt))

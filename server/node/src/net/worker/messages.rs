@@ -222,7 +222,7 @@ impl Worker {
                 let reply = publication.reply_for(subscriptions, session.protocol);
                 connection.output.extend_from_slice(reply);
                 let awaited = &mut connection.session.awaited;
-                awaited.shown.get_or_insert(self.turn.quorum.generation);
+                awaited.show(self.turn.quorum.generation);
                 awaited.stake = Stake::SideEffect;
             }
             self.count_buffers(ticket.index);

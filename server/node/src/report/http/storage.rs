@@ -214,8 +214,13 @@ fn delays(server: &Server, page: &mut Page<'_>) -> Result {
 fn syncs(server: &Server, page: &mut Page<'_>) -> Result {
     let mut counts = [0; GROUPS];
     let mut sum_us = 0;
-    for database in server.instance.store.opened() {
-        let (one, us) = database.log.timing().read();
+    let store = &server.instance.store;
+    for timing in store
+        .opened()
+        .map(|it| it.log.timing())
+        .chain([store.ring.timing()])
+    {
+        let (one, us) = timing.read();
         for (count, more) in counts.iter_mut().zip(one) {
             *count += more;
         }
@@ -233,7 +238,7 @@ fn syncs(server: &Server, page: &mut Page<'_>) -> Result {
     )?;
     page.gauge(
         "tandem_fsync_age_seconds",
-        "Time since the last fsync. Grows if the disk hangs.",
-        seconds(server.instance.syncer.age_ms()),
+        "Time for which the oldest fsync in progress has run. Grows if the disk hangs.",
+        seconds(server.instance.syncer.age_ms(&server.instance.store)),
     )
 }

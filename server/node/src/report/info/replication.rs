@@ -5,7 +5,7 @@
 
 use super::text::{field, line};
 use crate::state::server::Server;
-use tandem_instance::identity::{Meta, StoredRole};
+use tandem_instance::identity::Meta;
 use tandem_merge::VersionVector;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus, ReceiverStatus};
 use tandem_store::{Database, Lsn};
@@ -35,7 +35,7 @@ pub(super) fn about(server: &Server, out: &mut String) {
     let (dialled, receivers) = server.links().map_or_default(|links| links.status());
     let held = offset(server);
     line(out, "# Replication");
-    if meta.role == StoredRole::Writer {
+    if server.instance.acts_as_primary() {
         super::import::about_master(&server.instance, out);
     } else {
         let link = dialled.iter().find(|one| one.kind == LinkKind::Replica);

@@ -8,13 +8,11 @@ use crate::notify::tracking::{Mailbox, Tracking};
 use crate::state::detached::Detached;
 use crate::state::pause::Paused;
 use crate::state::rate_limits::Penalty;
-use std::any::Any;
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use tandem_instance::base::writes::Writes;
 use tandem_instance::patience::Stake;
-use tandem_link::quorum::Barrier;
 use tandem_link::tenure::Doubt;
 use tandem_proto::command::Named;
 use tandem_proto::{Refusal, Side, StoredDatabase};
@@ -88,6 +86,8 @@ pub struct Awaited {
     pub writes: Writes,
     /// Set if a reply that is not judged yet shows data: the generation of the quorum in which its command began.
     pub shown: Option<u64>,
+    /// Whether that data may be uncommitted.
+    pub needs_commit: bool,
     /// The effect of the commands whose replies are not judged yet, apart from `writes`.
     pub stake: Stake,
     /// Uptime since which the current command has waited for a majority, without having run.
@@ -100,6 +100,15 @@ pub struct Awaited {
     pub detached: Option<Box<Detached>>,
     /// Set while the current command searches for keys to delete. It receives them as an encoded reply.
     pub search: Option<Arc<OnceLock<Vec<u8>>>>,
+}
+
+impl Awaited {
+    /// Notes that the reply to a command of this generation shows data.
+    #[inline]
+    pub fn show(&mut self, generation: u64) {
+        self.shown.get_or_insert(generation);
+        self.needs_commit = true;
+    }
 }
 
 /// The progress of the current command and of the connection.
@@ -157,23 +166,6 @@ pub struct Migration {
     pub watched: Watches,
     /// Set when the exchange with the target has ended.
     pub delivery: Arc<OnceLock<Delivery>>,
-}
-
-/// A `MOVE` in quorum mode between two of its runs.
-#[derive(Debug)]
-pub struct Moving {
-    /// Set when the other clients are paused, which they stay until it is dropped.
-    pub pause: Arc<OnceLock<Box<dyn Any + Send + Sync>>>,
-    pub copied: Option<Copied>,
-}
-
-/// The copy of a key that moves.
-#[derive(Debug)]
-pub struct Copied {
-    /// Set if the original changes.
-    pub changed: Arc<AtomicBool>,
-    /// Opens when a majority has the copy.
-    pub barrier: Option<Barrier>,
 }
 
 /// Outcome of the exchange with the target of `MIGRATE`.

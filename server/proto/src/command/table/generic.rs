@@ -83,7 +83,7 @@ macro_rules! generic_commands {
             "source destination [DB destination-db] [REPLACE]"
             "Copies the value of a key to another key.",
         Move "move" 3 [WRITE FAST] [at(1, Take)]
-            Data ShowsData [ALONE_IN_QUORUM LIMITED_IN_SHARD]
+            Data ShowsData [LIMITED_IN_SHARD]
             "1.0.0" "O(N) for N elements"
             "key db"
             "Moves a key to another database, where it must not exist.",

@@ -75,8 +75,8 @@ impl Log {
         assert_eq!(oldest, Some(number), "only the oldest segment is purged");
         let next = segments.values().nth(1);
         assert!(
-            next.is_some_and(|next| next.base < self.durable()),
-            "a segment is purged only when its successor is durable"
+            next.is_some_and(|next| next.base < self.synced()),
+            "a segment is purged only when its successor is synced"
         );
         match self.disk.remove(&path_of(&self.directory, number)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
