@@ -7,6 +7,4 @@ spec:
   replicasPerMaster: 0
   storage:
     size: 10Gi
-  config:
-    appendfsync: everysec
   reclaimPolicy: Retain

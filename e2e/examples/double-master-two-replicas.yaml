@@ -10,8 +10,6 @@ spec:
     size: 10Gi
   sync:
     durableAcks: 1
-  config:
-    appendfsync: always
   failover:
     probeIntervalMs: 100
     hangTimeoutMs: 500

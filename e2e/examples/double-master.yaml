@@ -9,6 +9,4 @@ spec:
   replicasPerMaster: 1
   storage:
     size: 10Gi
-  config:
-    appendfsync: everysec
   reclaimPolicy: Retain

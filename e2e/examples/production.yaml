@@ -8,8 +8,6 @@ spec:
   replicas: 2
   sync:
     mode: Quorum
-  config:
-    appendfsync: always
   resources:
     requests: {cpu: "2", memory: 8Gi}
     limits: {memory: 8Gi}

@@ -365,6 +365,24 @@ fn a_rewritten_file_gives_the_same_configuration() {
 }
 
 #[test]
+fn only_a_cache_acknowledges_before_the_sync_unless_that_is_set() {
+    for (text, policy) in [
+        ("", "always"),
+        ("maxmemory-policy allkeys-lru", "everysec"),
+        ("maxmemory-policy allkeys-lru\nappendfsync always", "always"),
+        ("appendfsync everysec", "everysec"),
+    ] {
+        let config = by_file(text).unwrap();
+        assert_eq!(
+            config.matching(b"appendfsync"),
+            [("appendfsync", policy.to_owned())]
+        );
+        let is_written = rewritten(&config, "").contains("appendfsync");
+        assert_eq!(is_written, text.contains("appendfsync"), "{text}");
+    }
+}
+
+#[test]
 fn a_rewrite_keeps_unknown_lines() {
     let text = "# mine\nport 7000\n\nsave 60 1000\nslave-priority : 5\nport 7000\nmaxclients 10\n\
                 slaveof h 1\n";

@@ -178,6 +178,9 @@ fn admit_and_run(
     if !needed_commit && matches!(flow, Flow::Next) && confirm::has_read_committed(context, step) {
         context.session.awaited.needs_commit = false;
     }
+    if spec.is_write() || spec.runs_script() || spec.id == CommandId::Exec {
+        confirm::follow_writes(context, step);
+    }
     if matches!(flow, Flow::RetryAfter(_)) {
         context.session.postpone_command();
     } else {

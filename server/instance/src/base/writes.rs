@@ -56,6 +56,8 @@ pub struct Writes {
     last: SmallVec<Write, 1>,
     /// The [bits](bit_of) of the databases on whose write an unsent reply depends.
     unsent: u64,
+    /// The ends of other connections' writes on which such a reply depends.
+    followed: SmallVec<(StoredDatabase, Lsn), 1>,
 }
 
 /// Returns the bit of a database, which it may share with others.
@@ -88,6 +90,15 @@ impl Writes {
         }
     }
 
+    /// Makes the replies so far wait for the writes of other connections, up to this LSN.
+    #[inline]
+    pub fn follow(&mut self, database: StoredDatabase, lsn: Lsn) {
+        match self.followed.last_mut() {
+            Some((last, end)) if *last == database => *end = lsn,
+            _ => self.followed.push((database, lsn)),
+        }
+    }
+
     /// Forgets the writes to some databases.
     pub fn forget(&mut self, is_gone: impl Fn(StoredDatabase) -> bool) {
         self.last.retain(|write| !is_gone(write.database));
@@ -101,6 +112,7 @@ impl Writes {
     /// Notes that no reply will be sent for the writes so far.
     pub fn give_up(&mut self) {
         self.unsent = 0;
+        self.followed.clear();
     }
 
     /// Whether an unsent reply depends on a write.
@@ -109,22 +121,27 @@ impl Writes {
         self.unsent != 0
     }
 
-    /// Returns whether replies can be sent. Costs one comparison if nothing was written.
+    /// Returns whether replies can be sent. Costs two comparisons if nothing was written.
     #[inline]
     pub fn progress(&mut self, store: &Store, durability: Durability) -> WriteStatus {
-        if self.unsent == 0 {
+        if self.unsent == 0 && self.followed.is_empty() {
             return WriteStatus::Saved;
         }
         let is_unsent = |write: &&Write| self.unsent & bit_of(write.database) != 0;
-        for write in self.last.iter().filter(is_unsent) {
-            let Some(database) = store.get(write.database) else {
+        let own = self
+            .last
+            .iter()
+            .filter(is_unsent)
+            .map(|it| (it.database, it.lsn));
+        for (number, lsn) in own.chain(self.followed.iter().copied()) {
+            let Some(database) = store.get(number) else {
                 continue;
             };
             let saved = match durability {
                 Durability::Written => database.log.written(),
                 Durability::Durable => database.log.durable(),
             };
-            if saved < write.lsn {
+            if saved < lsn {
                 return if database.log.is_poisoned() {
                     WriteStatus::Lost
                 } else if database.log.check().is_err() {
@@ -135,6 +152,7 @@ impl Writes {
             }
         }
         self.unsent = 0;
+        self.followed.clear();
         WriteStatus::Saved
     }
 }

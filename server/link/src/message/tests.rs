@@ -98,7 +98,13 @@ fn reservations() -> Reservations {
 }
 
 fn all() -> Vec<Message<'static>> {
-    [of_a_full_resync(), others()].concat()
+    let part = Message::Part {
+        database: StoredDatabase(3),
+        lsn: Lsn(1 << 40),
+        is_last: true,
+        record: b"record",
+    };
+    [of_a_full_resync(), others(), vec![part]].concat()
 }
 
 fn of_a_full_resync() -> Vec<Message<'static>> {

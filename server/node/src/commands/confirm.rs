@@ -1,4 +1,4 @@
-//! Tells a command in quorum mode whether a majority has what it has read or written, or lets it wait for that.
+//! Makes the reply to a command wait until what it has read is durable, or a majority has it.
 
 use super::atomic::has_dynamic_keys;
 use super::context::Context;
@@ -6,6 +6,7 @@ use super::step::Step;
 use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::writes::Durability;
 use tandem_link::quorum::{BEACON_PERIOD_MS, Barrier, Gate, Passage};
 use tandem_proto::command::{Flags, Mode};
 use tandem_store::SYSTEM;
@@ -29,6 +30,21 @@ pub(super) fn has_read_committed(context: &Context<'_>, step: Step<'_>) -> bool 
         && keys.peek().is_some()
         && (instance.store.get(step.database))
             .is_some_and(|it| keys.all(|key| it.is_key_committed(key)))
+}
+
+/// Makes a write wait for those before it to become durable. One that finds its work done has no record of its own,
+/// and its client still takes the reply for an acknowledgement. A quorum waits for them in any case.
+#[inline]
+pub(super) fn follow_writes(context: &mut Context<'_>, step: Step<'_>) {
+    if context.server.durability() == Durability::Durable
+        && let Some(database) = context.server.instance.store.get(step.database)
+        && let end = database.last_record()
+        && end > database.log.durable()
+        && database.log.check().is_ok()
+    {
+        context.session.awaited.writes.follow(step.database, end);
+        context.turn.touch(step.database, end);
+    }
 }
 
 /// Returns the condition under which the data of this moment is committed; `None` in Async mode.

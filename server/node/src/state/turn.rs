@@ -208,12 +208,18 @@ impl Turn {
     #[inline]
     pub fn wrote(&mut self, database: StoredDatabase, receipt: &Receipt) {
         self.allowance.spend(receipt.bytes + take_pinned_bytes());
+        self.touch(database, receipt.lsn);
+    }
+
+    /// Has a log written up to this LSN at the end of the turn.
+    #[inline]
+    pub(crate) fn touch(&mut self, database: StoredDatabase, end: Lsn) {
         let at = &mut self.touched_at[usize::from(database.0 as u8)];
         match self.touched.get_mut(usize::from(*at)) {
-            Some((number, lsn)) if *number == database => *lsn = (*lsn).max(receipt.lsn),
+            Some((number, lsn)) if *number == database => *lsn = (*lsn).max(end),
             _ => {
                 *at = self.touched.len() as u16;
-                self.touched.push((database, receipt.lsn));
+                self.touched.push((database, end));
             }
         }
     }

@@ -11,7 +11,7 @@ use tandem_proto::value::{Value, encode_command};
 use tandem_store::disk::SYNC_STEP_BYTES;
 
 /// Starts a site on a gated disk. It has one I/O thread, so that a test can observe the thread's turns.
-fn on_gate(words: &[&str]) -> (Site, Gate) {
+pub(crate) fn on_gate(words: &[&str]) -> (Site, Gate) {
     let gate = Gate::default();
     let site = Site::start_on(&[&["--io-threads", "1"], words].concat(), gate.machine());
     (site, gate)
@@ -19,7 +19,7 @@ fn on_gate(words: &[&str]) -> (Site, Gate) {
 
 /// Fails if `client` has received anything. `other` is served by the same thread.
 #[track_caller]
-fn assert_silent(client: &Client, other: &mut Client) {
+pub(crate) fn assert_silent(client: &Client, other: &mut Client) {
     // By the first reply, the turn that could have sent a reply to `client` has ended.
     for _ in 0..2 {
         other.text(&["PING"]);
@@ -73,7 +73,7 @@ fn with_always_a_reply_waits_for_all_databases_that_were_written_to() {
         client.ok(&["SET", "k", "before"]);
     }
 
-    gate.hold_syncs("db1");
+    gate.hold_logs("db1");
     let [last, held] = [0, 1].map(|number| site.database(StoredDatabase(number)));
     let before = last.log.written();
     // In one piece, because the server runs no further input while it withholds a reply.
@@ -81,7 +81,6 @@ fn with_always_a_reply_waits_for_all_databases_that_were_written_to() {
     until("both writes", || {
         gate.is_reached() && last.log.written() > before
     });
-    // The sync thread may have passed this database before the write, and waits at the gate now.
     assert!(last.sync().expect("syncs") > before);
     assert!(held.log.durable() < held.log.written());
     assert_silent(&client, &mut other);
@@ -97,7 +96,7 @@ fn an_offloaded_command_does_not_release_earlier_replies() {
     let (mut client, mut other) = (site.client(), site.client());
     client.ok(&["SET", "k", "before"]);
 
-    gate.hold_syncs("log");
+    gate.hold_logs("log");
     client.ask(&["SET", "k", "after"]);
     client.ask(&["WAIT", "0", "0"]);
     until("a sync", || gate.is_reached());
@@ -114,13 +113,12 @@ fn voters_acknowledge_writes_while_they_sync_the_system_database() {
     let machines = [Machine::default(), gate.machine(), gate.machine()];
     let [primary, second, third] = group_on(NEVER_RESTING, &machines);
     let mut client = primary.client();
-    // The creation of a database does need a sync.
     client.ok(&["ACL", "SETUSER", "first"]);
     client.ok(&["SET", "k", "before"]);
     converged(&primary, &second);
     converged(&primary, &third);
 
-    gate.hold_syncs("/db256/log/");
+    gate.hold_logs("/db256/log/");
     client.ask(&["ACL", "SETUSER", "app"]);
     until("a sync", || gate.is_reached());
     client.ask(&["SET", "k", "after"]);
@@ -131,13 +129,13 @@ fn voters_acknowledge_writes_while_they_sync_the_system_database() {
 
 #[test]
 fn waitaof_waits_for_all_databases_that_were_written_to() {
-    let (site, gate) = on_gate(&[]);
+    let (site, gate) = on_gate(&["--appendfsync", "everysec"]);
     let mut client = site.client();
     for database in ["1", "0"] {
         client.ok(&["SELECT", database]);
         client.ok(&["SET", "k", "before"]);
     }
-    gate.hold_syncs("db1");
+    gate.hold_logs("db1");
     for database in ["1", "0"] {
         client.ok(&["SELECT", database]);
         client.ok(&["SET", "k", "after"]);
@@ -161,8 +159,11 @@ fn a_log_that_grows_quickly_is_synced_ahead_of_the_timer() {
         sync_period: Duration::from_secs(10_000),
         ..Machine::default()
     };
-    let primary = Site::start_on(&["--server-id", "1"], machine.clone());
-    let replica = Site::start_on(&[], machine);
+    let primary = Site::start_on(
+        &["--server-id", "1", "--appendfsync", "everysec"],
+        machine.clone(),
+    );
+    let replica = Site::start_on(&["--appendfsync", "everysec"], machine);
     replica.follow(&primary);
     wait_for_replica(&primary, &replica);
     let value = vec![b'x'; SYNC_STEP_BYTES as usize];
@@ -170,7 +171,7 @@ fn a_log_that_grows_quickly_is_synced_ahead_of_the_timer() {
         let log = &site.database(StoredDatabase(0)).log;
         let written = log.written();
         primary.client().ok(&[&b"SET"[..], b"k", &value]);
-        until("the sync", || log.durable() >= written + SYNC_STEP_BYTES);
+        until("the sync", || log.synced() >= written + SYNC_STEP_BYTES);
     }
 }
 

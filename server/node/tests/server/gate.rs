@@ -15,6 +15,8 @@ struct State {
     held_writes: Option<&'static str>,
     /// Syncs block if their path contains this text.
     held_syncs: Option<&'static str>,
+    /// Whether the syncs of the ring block.
+    holds_ring: bool,
     /// Removals block if their path contains this text.
     held_removals: Option<&'static str>,
     /// Time that it takes to replace a file, which needs two syncs.
@@ -66,6 +68,12 @@ impl Gate {
         self.0.0.lock().held_syncs = Some(path);
     }
 
+    /// Keeps the logs whose path contains this text from becoming durable, which blocks the ring for all.
+    pub(crate) fn hold_logs(&self, path: &'static str) {
+        self.hold_syncs(path);
+        self.0.0.lock().holds_ring = true;
+    }
+
     /// Blocks removals of files whose path contains this text.
     pub(crate) fn hold_removals(&self, path: &'static str) {
         self.0.0.lock().held_removals = Some(path);
@@ -102,7 +110,7 @@ impl Gate {
         let (state, signal) = &*self.0;
         let mut state = state.lock();
         state.held_writes = None;
-        state.held_syncs = None;
+        (state.held_syncs, state.holds_ring) = (None, false);
         state.held_removals = None;
         state.room = room;
         signal.notify_all();
@@ -152,7 +160,12 @@ impl DiskFile for GatedFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        self.gate.pass(&self.path, |state| state.held_syncs);
+        let is_ring = self.path.to_string_lossy().contains("/RING");
+        self.gate.pass(&self.path, |state| {
+            (is_ring && state.holds_ring)
+                .then_some("")
+                .or(state.held_syncs)
+        });
         self.file.sync()
     }
 

@@ -97,7 +97,7 @@ fn a_replica_and_its_sentinel_port_wait_for_the_commit_of_a_user() {
     await_login(&replica, "AUTH old word");
 
     // The replica gets the record, but the primary's own copy does not count until it is synced.
-    disk.hold_syncs("/db256/log/");
+    disk.hold_logs("/db256/log/");
     let _admin = asking(primary.port, "ACL SETUSER app on >word");
     // The record is in the store before the users are loaded from it. Until then, the login is simply refused.
     until("the replica has the user", || replica.knows_user("app"));

@@ -146,6 +146,10 @@ pub(crate) struct Instance {
     pub(crate) started_ms: u64,
     /// Uptime when the logs were last synced.
     pub(crate) synced_ms: u64,
+    /// Time at which the next round of syncs ends.
+    pub(crate) next_sync_ms: u64,
+    /// Whether a round ends in this step.
+    pub(crate) may_sync: bool,
     /// Whether bytes of its log were flipped.
     pub(crate) is_damaged: bool,
     /// Whether the running process has not noticed the damage, so that a restart will find a hole.
@@ -199,6 +203,8 @@ impl Instance {
             frozen_ms: 0,
             started_ms: 0,
             synced_ms: 0,
+            next_sync_ms: 0,
+            may_sync: true,
             is_damaged: false,
             has_hidden_damage: false,
             starts_ms: 0,

@@ -557,10 +557,12 @@ impl Link {
         let (acks, mut out) = (session.acks(), Vec::new());
         let is_writer = receiver.identity.is_writer();
         acks.tick(&receiver.endpoint, is_writer, now, &mut out);
-        if acks.wants_sync(now) || session.must_sync() {
-            drop(receiver.store().make_durable());
+        if receiver.may_sync {
+            if acks.wants_sync(now) || session.must_sync() {
+                drop(receiver.store().make_durable());
+            }
+            drop(receiver.quorum().settle_exposure(receiver.store()));
         }
-        drop(receiver.quorum().settle_exposure(receiver.store()));
         self.to_source.send(out, context.due());
         if self.has_handed_over() {
             return Err(LinkEnd::Complete);

@@ -95,6 +95,8 @@ pub(crate) struct Settings {
     pub(crate) bounds: Bounds,
     /// Whether clients wait for durability.
     pub(crate) always: bool,
+    /// Time that a round of syncs takes.
+    pub(crate) sync_ms: u64,
     /// Whether clients run `FLUSHDB`, which disables the checks of single keys.
     pub(crate) flushes: bool,
     /// Whether logs are purged although a receiver needs them.
@@ -217,6 +219,7 @@ impl Settings {
             }),
             elections: Some(ElectionSettings::default()),
             script: Some(script),
+            sync_ms: quorum.sync_ms.min(5),
             steps: 0,
             step_ms_max: 40,
             clients: random.pick(&[0, 2]),
@@ -238,6 +241,7 @@ impl Settings {
             databases: 1,
             segment_bytes: 300,
             always: true,
+            sync_ms: 1,
             clients: 0,
             death: 0,
             ..Self::rough(&mut Random::new(0)).with_fast_links()
@@ -470,6 +474,7 @@ impl Settings {
             is_calm: false,
             is_staged: false,
             clients: random.pick(&[0, 0, 3]),
+            sync_ms: random.pick(&[1, 1, 5, 25, 100, 400]),
         }
     }
 }

@@ -19,7 +19,12 @@ impl World {
         if self.instances[at].pause.is_some() {
             return Ok(());
         }
-        let databases: Vec<_> = self.instances[at].databases().cloned().collect();
+        let instance = &mut self.instances[at];
+        instance.may_sync = self.now_ms >= instance.next_sync_ms;
+        if instance.may_sync {
+            instance.next_sync_ms = self.now_ms + self.settings.sync_ms;
+        }
+        let databases: Vec<_> = instance.databases().cloned().collect();
         if self.random.below(20) == 0 && !databases.is_empty() {
             self.review_reservations(at, false);
         }
@@ -50,9 +55,10 @@ impl World {
             // On a full disk, a later flush retries.
             drop(database.flush_all());
         }
-        if self.random.below(often) == 0 {
+        let may_sync = self.instances[at].may_sync;
+        if may_sync && self.random.below(often) == 0 {
             drop(database.sync());
-        } else if self.settings.always && self.random.below(2) == 0 {
+        } else if may_sync && self.settings.always && self.random.below(2) == 0 {
             self.instances[at].store().ring.commit();
         }
         self.observe(at);

@@ -4,14 +4,15 @@ use crate::commands::{self, CommandLine};
 use crate::failure::Failure;
 use crate::instance::Instance;
 use crate::ledger::{Ledger, key_of};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tandem_execute::{Env, execute, fast};
 use tandem_merge::draft::Removal;
 use tandem_merge::stamp::ms_of;
-use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
+use tandem_merge::{EffectWriter, Kind, Objects, Origin, Stamp};
 use tandem_proto::{Protocol, Reply, StoredDatabase, command};
 use tandem_sim::random::Random;
-use tandem_store::{Database, Receipt, StoreError};
+use tandem_store::{Database, Locked, Receipt, StoreError};
 
 /// Runs commands as one record; `None` when they changed nothing or were refused for now.
 fn run(
@@ -136,6 +137,33 @@ pub(crate) fn heartbeat(instance: &Instance, now_ms: u64) -> Result<(), Failure>
     Ok(())
 }
 
+/// Adds an element to the origin's set in each of two databases, with one write. Returns whether that was accepted.
+fn add_jointly(
+    at: usize,
+    databases: [&Arc<Database>; 2],
+    (life, now): (Origin, Stamp),
+    ledger: &mut Ledger,
+) -> Result<bool, Failure> {
+    let (key, mut drafted, mut elements) = (key_of(life), Vec::new(), BTreeMap::new());
+    for database in databases {
+        let element = *elements.entry(database.number).or_insert(ledger.next());
+        let mut locked = database.lock_one(&key, now)?;
+        let ((), effects) = locked.draft(|draft| {
+            draft.put(&key, Kind::Set, element.to_string().as_bytes(), b"");
+        })?;
+        drafted.push((locked, effects));
+    }
+    let parts = drafted
+        .iter_mut()
+        .map(|(locked, effects)| (locked, &*effects));
+    let mut last = None;
+    let written = Locked::commit_jointly(&mut parts.collect::<Vec<_>>(), |number, receipt| {
+        ledger.tried((at, number), life, elements[&number], receipt.lsn);
+        last = Some(*receipt);
+    });
+    Ok(answered(written.map(|()| last))?.is_some())
+}
+
 /// Runs one random command on a writer. Returns whether it wrote a record.
 pub(crate) fn act(
     at: usize,
@@ -157,6 +185,14 @@ pub(crate) fn act(
         return Ok(false);
     };
     let (at, now) = ((at, number), instance.now(now_ms));
+    let other = StoredDatabase(random.below(store.count() as usize) as u32);
+    if other > number
+        && random.below(3) == 0
+        && instance.shards.shows(other)
+        && let Ok(Some(other)) = store.database(other)
+    {
+        return add_jointly(at.0, [database, other], (life, now), ledger);
+    }
     if random.below(3) == 0 {
         let number = ledger.next();
         let add = vec!["SADD".into(), key_of(life), number.to_string().into()];

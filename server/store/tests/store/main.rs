@@ -4,3 +4,4 @@ mod batches;
 mod log;
 mod partitions;
 mod recovery;
+mod ring;

@@ -99,7 +99,7 @@ impl World {
                 self.cluster.await_phase(0, ArrivalPhase::Copying);
             }
             Phase::Switching => {
-                old.other_gates().for_each(|it| it.hold_syncs(FILES));
+                old.other_gates().for_each(|it| it.hold_logs(FILES));
                 self.cluster.order(0, to);
                 if old.kind == Kind::Quorum {
                     self.admit_syncs_before_leave();
@@ -107,7 +107,7 @@ impl World {
                 self.cluster.await_phase(0, ArrivalPhase::Switching);
             }
             Phase::Serving => {
-                new.hosts.iter().for_each(|it| it.gate.hold_syncs(FILES));
+                new.hosts.iter().for_each(|it| it.gate.hold_logs(FILES));
                 self.cluster.order(0, to);
                 self.cluster.await_phase(0, ArrivalPhase::Serving);
                 writers.await_write(to);

@@ -61,9 +61,30 @@ fn group_in_doubt() -> [Site; 3] {
     sites
 }
 
+/// Starts a group that acknowledges writes before they are synced, unless it is idle.
+fn group_that_rests() -> [Site; 3] {
+    let mut sites = prepare::<3>();
+    for site in &mut sites {
+        site.configure(&["--appendfsync", "everysec"]);
+    }
+    start(sites)
+}
+
+#[test]
+fn two_voters_of_a_default_group_elect_although_it_was_busy() {
+    let mut sites = start(prepare::<3>());
+    let mut client = sites[0].client();
+    for _ in 0..100 {
+        client.integer(&["INCR", "busy"]);
+    }
+    cut_power(&mut sites);
+    let mut client = sites[await_primary(&sites[..2])].client();
+    client.expect(&[("GET busy", "100")]);
+}
+
 #[test]
 fn two_voters_elect_if_the_group_was_idle() {
-    let mut sites = start(prepare::<3>());
+    let mut sites = group_that_rests();
     until("no voter is exposed", || !sites.iter().any(is_exposed));
     cut_power(&mut sites);
     assert_continues(&sites[await_primary(&sites[..2])]);
@@ -73,7 +94,7 @@ fn two_voters_elect_if_the_group_was_idle() {
 
 #[test]
 fn an_idle_group_stops_waiting_for_syncs_when_writes_continue() {
-    let mut sites = start(prepare::<3>());
+    let mut sites = group_that_rests();
     sites[2].end();
     until("no voter is exposed", || !sites[..2].iter().any(is_exposed));
     let mut client = sites[0].client();

@@ -1,8 +1,9 @@
-//! `MOVE` and `MIGRATE` in quorum mode. Without an acknowledgement, the key may be in both places, but never in neither.
+//! `MOVE` and `MIGRATE` in quorum mode. A moved key is in one database. A migrated one may be on both servers, but
+//! never on neither.
 
 use super::pair_by_command;
 use crate::elections::{await_group, prepare, start};
-use crate::quorum::{await_voters, cut_links, group, send_alone, shorten_timeout};
+use crate::quorum::{await_voters, cut_links, group, promote, send_alone, shorten_timeout};
 use crate::support::{Site, assert_error, converged, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -81,14 +82,14 @@ fn a_pause_of_writes_during_a_move_delays_no_read() {
 }
 
 #[test]
-fn a_cut_over_waits_for_a_move_that_has_begun() {
+fn a_cut_over_finds_no_half_of_a_move() {
     let [primary, _second, _third] = group(&[]);
     primary.client().ok(&["SET", "key", "1"]);
     let mut mover = send_alone(&primary, "MOVE key 1");
     let keys = |number| primary.database(StoredDatabase(number)).cells.keys();
-    until("the key is copied", || keys(1) == 1);
-    let pause = ["TANDEM", "HANDOVER", "PAUSE"];
-    primary.client().fails_saying(&pause, "still running");
+    until("the key is moved without a majority", || {
+        [keys(0), keys(1)] == [0, 1]
+    });
     cut_links(&primary, "0");
     assert_eq!(mover.next_line(), "1", "the reply to DBSIZE");
     assert_eq!([mover.next_line(), mover.next_line()], ["OK", "1"]);
@@ -115,38 +116,34 @@ fn a_switchover_interrupts_no_move() {
 }
 
 #[test]
-fn move_removes_nothing_before_a_majority_has_the_copy() {
-    let [primary, _second, _third] = group(&[]);
-    primary.client().ok(&["SET", "key", "1"]);
-    let source = primary.database(StoredDatabase(0));
-    let before = source.last_record();
-    // A stall can end the lease before the copy. That move has no effect, and is repeated.
-    until("a move has copied the key", || {
-        await_voters(&primary, 3);
-        let mut client = send_alone(&primary, "MOVE key 1");
-        shorten_timeout(&primary);
-        while client
-            .next_reply()
-            .is_some_and(|it| it.to_refusal().is_none())
-        {}
-        let has_copied = primary.database(StoredDatabase(1)).cells.keys() == 1;
-        assert_eq!(source.last_record(), before);
-        cut_links(&primary, "0");
-        has_copied
-    });
-    primary.client().wait_for_value("key", "1");
+fn a_move_that_no_majority_has_is_discarded_as_a_whole() {
+    let [old, new, _third] = group(&[]);
+    old.client().ok(&["SET", "key", "1"]);
+    converged(&old, &new);
+    let _mover = send_alone(&old, "MOVE key 1");
+    let keys = |site: &Site| [0, 1].map(|it| site.database(StoredDatabase(it)).cells.keys());
+    until("the key is moved", || keys(&old) == [0, 1]);
+    promote(&new);
+    cut_links(&old, "0");
+    await_voters(&new, 3);
+    assert_eq!([keys(&old), keys(&new)], [[1, 0]; 2]);
 }
 
 #[test]
-fn move_is_refused_where_it_cannot_wait() {
-    let [primary, _second, _third] = group(&[]);
+fn move_works_in_transactions_and_scripts() {
+    let [primary, replica, _third] = group(&[]);
     let mut client = primary.client();
-    client.fails_saying(
-        &["EVAL", "return redis.call('MOVE', 'key', 1)", "0"],
-        "COPY",
-    );
-    client.ok(&["MULTI"]);
-    client.fails_saying(&["MOVE", "key", "1"], "COPY");
+    client.expect(&[
+        ("MSET one 1 two 2", "OK"),
+        ("MULTI", "OK"),
+        ("MOVE one 1", "QUEUED"),
+        ("EXEC", "[1]"),
+        ("EVAL return(redis.call('MOVE','two',1)) 0", "1"),
+        ("DBSIZE", "0"),
+        ("SELECT 1", "OK"),
+        ("MGET one two", "[1 2]"),
+    ]);
+    converged(&primary, &replica);
 }
 
 #[test]
