@@ -5,6 +5,7 @@
 //! client     a blocking RESP client that exposes the exact bytes of replies
 //! process    child processes and scratch directories that never outlive the program
 //! proxy      a connection that is delayed, throttled, cut or observed
+//! slow_disk  syncs that take time
 //! authority  certificates
 //! hold       a background task of a server that a test holds and steps
 //! settled    the state for which harnesses wait
@@ -23,5 +24,6 @@ pub mod process;
 pub mod proxy;
 pub mod reference;
 pub mod settled;
+pub mod slow_disk;
 pub mod stop;
 pub mod tier;

@@ -1,10 +1,13 @@
 //! Quorum mode under the operator: changes of the mode, lost volumes, restores, and a missing operator.
 
+use std::time::Duration;
+
 use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::local::{Member, Report, send};
 use tandem_e2e::story::{Instance, Local, Server, Story};
+use tandem_support::slow_disk::SlowDisk;
 
 use super::support::{
     HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, lose_disk, nothing_is_lost, set_cut, signal_all,
@@ -75,6 +78,7 @@ fn wait_for_all_voters(primary: Instance) {
 #[ignore = "long"]
 fn a_pair_enters_and_leaves_quorum_mode_under_load_and_loses_nothing_with_a_disk() {
     let story = Story::begin();
+    let disk = SlowDisk::enter(Duration::from_millis(5)).unwrap();
     let spec = "replicasPerMaster: 2,";
     let pair = Resource::start("DoubleMaster", spec);
     let writers = light_load(&pair.local, &["rw"]);
@@ -86,7 +90,12 @@ fn a_pair_enters_and_leaves_quorum_mode_under_load_and_loses_nothing_with_a_disk
     writers.wait_for_more(200).unwrap();
     pair.change(spec, "Async");
     writers.wait_for_more(200).unwrap();
-    nothing_is_lost(&story, &pair.local, &writers.finish().unwrap());
+    let ledger = writers.finish().unwrap();
+    nothing_is_lost(&story, &pair.local, &ledger);
+    assert!(
+        disk.sync_count() >= ledger.acknowledged(),
+        "a write was not synced"
+    );
 }
 
 #[test]
