@@ -121,10 +121,10 @@ pub struct OnMachines {
 }
 
 impl OnMachines {
-    /// Starts the group with default settings, except for `appendfsync always` if that is asked for.
+    /// Starts the group with default settings, or else with `appendfsync everysec`.
     pub fn start(syncs_always: bool) -> Result<Self> {
         let network = Network::enter()?;
-        let options = Vec::from_iter(syncs_always.then_some(("appendfsync", "always")));
+        let options = Vec::from_iter((!syncs_always).then_some(("appendfsync", "everysec")));
         let start = |port: u16| Ok((port.to_string(), Machine::start(port, &options)?));
         Ok(Self {
             machines: PORTS.into_iter().map(start).collect::<Result<_>>()?,

@@ -38,13 +38,13 @@ fn play_on_machines(syncs_always: bool) {
 
 #[test]
 #[ignore = "needs Go and a network namespace"]
-fn a_standalone_quorum_is_linearizable() {
+fn a_standalone_quorum_that_syncs_every_second_is_linearizable() {
     play_on_machines(false);
 }
 
 #[test]
 #[ignore = "needs Go and a network namespace"]
-fn a_standalone_quorum_that_always_syncs_survives_any_power_cut() {
+fn a_standalone_quorum_is_linearizable_through_any_power_cut() {
     play_on_machines(true);
 }
 

@@ -13,10 +13,7 @@ use super::support::{
 /// Cuts off `behind` of the two replicas, and kills the primary together with the remaining ones.
 fn lose_all_that_are_ahead(story: &Story, behind: usize) {
     // `durableAcks` is off, because it would keep the primary from getting ahead when all replicas are cut off.
-    let (local, _edit) = start(
-        "DoubleMaster",
-        "replicasPerMaster: 2, config: {appendfsync: always}",
-    );
+    let (local, _edit) = start("DoubleMaster", "replicasPerMaster: 2");
     let writers = light_load(&local, &["a", "b"]);
     let report = local.report().unwrap();
     let old = report.master("a").unwrap();
