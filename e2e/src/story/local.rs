@@ -287,7 +287,8 @@ impl Local {
         Ok(local)
     }
 
-    pub(super) fn prepare(manifest: &Path, timeout_factor: u64) -> Result<Self> {
+    /// Chooses the ports and the directory, and starts nothing.
+    pub fn prepare(manifest: &Path, timeout_factor: u64) -> Result<Self> {
         Ok(Self {
             manifest: manifest.to_owned(),
             base_port: ports::free_base()?,

@@ -46,19 +46,25 @@ impl Sharded {
 
     /// As [`Self::start`], on a copy of the directory of a runtime that has ended, if one is given.
     pub fn start_on(spec: Value, earlier: Option<&Path>, timeout_factor: u64) -> Result<Self> {
-        let directory = ScratchDirectory::new(None)?;
-        let mut cluster = Self {
-            local: Local::prepare(&directory.path().join(MANIFEST), timeout_factor)?,
-            spec,
-            directory,
-        };
-        cluster.write()?;
+        let mut cluster = Self::prepare(spec, timeout_factor)?;
         if let Some(earlier) = earlier {
             copy_directory(earlier, &cluster.local.data())?;
         }
         cluster.local.start_runtime(earlier.is_none())?;
         let balanced = cluster.wait_until_balanced();
         balanced.with_context(|| format!("the runtime said:\n{}", cluster.local.output()))?;
+        Ok(cluster)
+    }
+
+    /// Writes the manifest, and starts nothing.
+    pub fn prepare(spec: Value, timeout_factor: u64) -> Result<Self> {
+        let directory = ScratchDirectory::new(None)?;
+        let cluster = Self {
+            local: Local::prepare(&directory.path().join(MANIFEST), timeout_factor)?,
+            spec,
+            directory,
+        };
+        cluster.write()?;
         Ok(cluster)
     }
 

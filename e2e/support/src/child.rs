@@ -60,9 +60,20 @@ pub fn isolated(body: impl FnOnce()) {
 /// Runs the current test again in a child with its own mount namespace, and panics unless it passes there.
 #[track_caller]
 pub fn pass_with_own_mounts() {
+    pass_unshared("-rm");
+}
+
+/// Like [`pass_with_own_mounts`], but the child can also mount block devices. That needs root.
+#[track_caller]
+pub fn pass_as_root_with_own_mounts() {
+    pass_unshared("-m");
+}
+
+#[track_caller]
+fn pass_unshared(namespaces: &str) {
     let test = command();
     let output = Command::new("unshare")
-        .arg("-rm")
+        .arg(namespaces)
         .arg(test.get_program())
         .args(test.get_args())
         .env(CHILD_VARIABLE, "1")

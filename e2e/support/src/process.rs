@@ -266,10 +266,12 @@ impl Drop for ScratchDirectory {
 pub struct Mount(PathBuf);
 
 impl Mount {
-    /// Runs `mount` with these arguments on the directory `path`, which is created if necessary.
+    /// Runs `mount` with these arguments on `path`, which is created as a directory if it is missing.
     pub fn new(arguments: &[&str], path: &Path) -> Result<Self> {
         let mut live = live();
-        std::fs::create_dir_all(path)?;
+        if !path.exists() {
+            std::fs::create_dir_all(path)?;
+        }
         output_of(Command::new("mount").args(arguments).arg(path))?;
         live.mounts.push(path.to_owned());
         Ok(Self(path.to_owned()))

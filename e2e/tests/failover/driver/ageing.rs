@@ -5,7 +5,7 @@ use fastrand::Rng;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::local::Member;
 
-use super::check::{self, HEAL_LIMIT};
+use super::check;
 use super::fault::Victim;
 use super::world::World;
 
@@ -29,15 +29,19 @@ pub(super) fn age(world: &mut World, random: &mut Rng) -> Result<()> {
         entrances.push((world.entrances(&tag)?[0], tag));
     }
     for _ in 0..CHECKPOINTS {
-        wait_for("a checkpoint of each instance", HEAL_LIMIT, || {
-            for (entrance, tag) in &entrances {
-                changes(tag, random).exec(&mut entrance.connect()?)?;
-            }
-            for member in &members {
-                member.instance()?.ask::<()>(&["SAVE"])?;
-            }
-            Ok(Some(()))
-        })?;
+        wait_for(
+            "a checkpoint of each instance",
+            world.disk.heal_limit(),
+            || {
+                for (entrance, tag) in &entrances {
+                    changes(tag, random).exec(&mut entrance.connect()?)?;
+                }
+                for member in &members {
+                    member.instance()?.ask::<()>(&["SAVE"])?;
+                }
+                Ok(Some(()))
+            },
+        )?;
     }
     members.iter().try_for_each(nearly_fill)?;
     check::heals(world, true)

@@ -10,7 +10,7 @@ use tandem_e2e::driver::modules;
 use tandem_e2e::process::{ScratchDirectory, ServerProcess, output_of};
 use tandem_e2e::story::{Instance, Ledger, Server, binary};
 
-use super::check::HEAL_LIMIT;
+use super::disk::HEAL_LIMIT;
 
 pub(super) struct Archiver {
     process: ServerProcess,

@@ -1,7 +1,5 @@
 //! Compares the status with what clients find.
 
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, ensure};
 use tandem_api::hub_cluster::HUB;
 use tandem_e2e::client::wait_for;
@@ -9,12 +7,9 @@ use tandem_e2e::driver::health::{self, Copies, PAUSE, REPORT_LIMIT};
 
 use super::world::{Kind, Unit, World};
 
-/// Time in which the resource must be healthy again.
-pub(super) const HEAL_LIMIT: Duration = Duration::from_secs(90);
-
 /// Waits until the resource has healed. See [`health::heals`].
 pub(super) fn heals(world: &World, is_quiet: bool) -> Result<()> {
-    health::heals(HEAL_LIMIT, is_quiet, || {
+    health::heals(world.disk.heal_limit(), is_quiet, || {
         let units = world.units()?;
         world.check_status(&units)?;
         units.iter().map(|it| copies_of(world, it)).collect()

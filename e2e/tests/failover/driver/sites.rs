@@ -7,43 +7,34 @@ mod outage;
 mod round;
 mod world;
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result};
 use fastrand::Rng;
-use tandem_e2e::driver::Seeds;
 use tandem_e2e::story::Story;
+use tandem_support::slow_disk::SlowDisk;
 
+use super::seeds;
 use outage::{Outage, Return};
 use round::Written;
 use world::World;
 
 /// One seed for each kind of resource.
-const SEEDS: [u64; 4] = [0, 1, 2, 3];
+pub(super) const SEEDS: [u64; 4] = [0, 1, 2, 3];
 
 #[test]
 #[ignore = "slow"]
 fn lost_sites_return_without_harm() {
     let story = Story::alone();
-    let seeds = Seeds::from_environment().unwrap().or(SEEDS.to_vec());
-    let has_failed = |seed: &u64| {
-        // Ports are free again only when their thread has ended.
-        let played = std::thread::scope(|scope| scope.spawn(|| play(&story, *seed)).join());
-        let played = played.unwrap_or_else(|_| Err(anyhow::anyhow!("it has panicked")));
-        match &played {
-            Ok(()) => story.says(format_args!("seed {seed} passed")),
-            Err(error) => story.says(format_args!("seed {seed} FAILED: {error:#}")),
-        }
-        played.is_err()
-    };
-    let failed: Vec<u64> = seeds.filter(has_failed).collect();
-    assert!(
-        failed.is_empty(),
-        "repeat with TANDEM_DRIVER_SEED, one of {failed:?}"
-    );
+    seeds::play_requested(&story, &SEEDS, play);
 }
 
 fn play(story: &Story, seed: u64) -> Result<()> {
     let mut random = Rng::with_seed(seed);
+    // The start has a fixed time limit.
+    let disk = SlowDisk::enter(Duration::ZERO)?;
     let mut world = World::draw(seed, &mut random);
+    disk.set_sync_time(world.disk.sync_time);
     story.says(format_args!("seed {seed}: {world}"));
     world
         .heals(true)

@@ -13,7 +13,8 @@ use tandem_e2e::story::Instance;
 use tandem_e2e::story::local::{Local, Report, Service};
 use tandem_e2e::story::sharded::Sharded;
 
-use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR};
+use super::disk::Disk;
+use crate::support::TIMEOUT_FACTOR;
 
 const PARTITIONS: u32 = 4;
 
@@ -36,6 +37,7 @@ pub(super) struct World {
     /// The specification of the resource, or of each shard.
     spec: Value,
     pub(super) shards: u32,
+    pub(super) disk: Disk,
     has_large_values: bool,
     /// Whether the faults begin on aged and nearly full volumes.
     pub(super) is_aged: bool,
@@ -84,7 +86,7 @@ impl World {
                 ("maxdata", "12mb"),
                 ("maxmemory-samples", "20"),
             ],
-            &[("appendfsync", "always")],
+            &[("appendfsync", "everysec")],
             &[("binlog-file-size", "1mb"), ("expire-logs-nums", "2")],
         ];
         spec["config"] = json!({});
@@ -99,14 +101,21 @@ impl World {
         if is_aged {
             spec["config"]["binlog-file-size"] = json!("1mb");
         }
+        let mut world = Self::prepare(kind, spec, Disk::of(seed))?;
+        (world.has_large_values, world.is_aged) = (random.bool(), is_aged);
+        Ok(world)
+    }
+
+    /// Writes the manifest, and starts nothing.
+    pub(super) fn prepare(kind: Kind, spec: Value, disk: Disk) -> Result<Self> {
         let runtime = if kind == Kind::Shards {
             let cluster =
                 json!({"shards": 2, "partitions": PARTITIONS, "template": {"singleMaster": spec}});
-            Runtime::Sharded(Sharded::start(cluster, TIMEOUT_FACTOR)?)
+            Runtime::Sharded(Sharded::prepare(cluster, TIMEOUT_FACTOR)?)
         } else {
             let directory = ScratchDirectory::new(None)?;
             Runtime::Plain(
-                Local::start_file(&write_manifest(&directory, kind, &spec)?, TIMEOUT_FACTOR)?,
+                Local::prepare(&write_manifest(&directory, kind, &spec)?, TIMEOUT_FACTOR)?,
                 directory,
             )
         };
@@ -114,11 +123,20 @@ impl World {
             kind,
             spec,
             shards: 2,
-            has_large_values: random.bool(),
-            is_aged,
+            disk,
+            has_large_values: false,
+            is_aged: false,
             mounts: Vec::new(),
             runtime,
         })
+    }
+
+    /// Waits until the instances have settled after the first start.
+    pub(super) fn wait_until_settled(&self) -> Result<()> {
+        match &self.runtime {
+            Runtime::Plain(local, _) => local.wait_until_ready().map(drop),
+            Runtime::Sharded(cluster) => cluster.wait_until_balanced(),
+        }
     }
 
     pub(super) fn local(&mut self) -> &mut Local {
@@ -230,7 +248,7 @@ impl World {
                 );
             }
             let entrance = self.entrances(tag)?[0];
-            wait_for("more data", HEAL_TIMEOUT, || {
+            wait_for("more data", self.disk.heal_limit(), || {
                 Ok(Some(pipeline.exec(&mut entrance.connect()?)?))
             })?;
         }
@@ -266,8 +284,8 @@ impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{:?} {}, large values: {}, aged: {}",
-            self.kind, self.spec, self.has_large_values, self.is_aged
+            "{:?} {}, {}, large values: {}, aged: {}",
+            self.kind, self.spec, self.disk, self.has_large_values, self.is_aged
         )
     }
 }

@@ -12,7 +12,6 @@ use tandem_e2e::wait::wait_until;
 use super::outage::Outage;
 use super::world::{ABSENCE_BOUND, Kind, RETURN_TIMEOUT, WRITER, World};
 use crate::driver::PACE;
-use crate::driver::check::HEAL_LIMIT;
 
 /// It must outlast a forced switchover on a busy machine.
 const TTL: Duration = Duration::from_secs(12);
@@ -186,7 +185,7 @@ impl Round<'_> {
         }
         outage.restore_power(world)?;
         if serves_alone {
-            visitors.wait_until_served(HEAL_LIMIT)?;
+            visitors.wait_until_served(world.disk.heal_limit())?;
             if world.kind != Kind::OneWriter {
                 self.add_writers("alone", &[outage.entrance])?;
             }

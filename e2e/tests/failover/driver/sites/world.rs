@@ -9,7 +9,7 @@ use tandem_e2e::driver::health::{self, Copies};
 use tandem_e2e::story::{Instance, Proxy};
 use tandem_e2e::wait::wait_until;
 
-use crate::driver::check::HEAL_LIMIT;
+use crate::driver::disk::Disk;
 use crate::duplication::Site;
 
 pub(super) const ABSENCE_BOUND: Duration = Duration::from_secs(2);
@@ -33,6 +33,7 @@ pub(super) enum Kind {
 
 pub(super) struct World {
     pub(super) kind: Kind,
+    pub(super) disk: Disk,
     pub(super) clusters: Vec<Site>,
     /// The connection between two clusters.
     pub(super) line: Option<Proxy>,
@@ -75,6 +76,7 @@ impl World {
         }
         Self {
             kind,
+            disk: Disk::of(seed),
             clusters,
             line,
             description: format!("{kind:?}, {resource} with {shape}"),
@@ -91,7 +93,7 @@ impl World {
 
     /// Waits until the resource has healed. See [`health::heals`].
     pub(super) fn heals(&self, is_quiet: bool) -> Result<()> {
-        health::heals(HEAL_LIMIT, is_quiet, || {
+        health::heals(self.disk.heal_limit(), is_quiet, || {
             for cluster in &self.clusters {
                 self.check_status(cluster)?;
             }
@@ -142,7 +144,7 @@ impl World {
             let text = text.replace("writer: tj", "writer: bj");
             text.replace("force: true", "force: false")
         });
-        wait_until("bj is the writer again", HEAL_LIMIT, || {
+        wait_until("bj is the writer again", self.disk.heal_limit(), || {
             self.has_writer("bj")
         })
     }
@@ -166,6 +168,6 @@ impl World {
 
 impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.description)
+        write!(f, "{}, {}", self.description, self.disk)
     }
 }

@@ -1,0 +1,116 @@
+//! The machine of a whole `tandem local`: ext4 on a loop device, and a boot id. It needs root and its own mounts.
+
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, Result, ensure};
+use rustix::ioctl::{Opcode, Setter, ioctl, opcode};
+use rustix::process::{Pid, Signal, kill_process};
+use tandem_e2e::client::wait_for;
+use tandem_e2e::process::{Mount, ScratchDirectory, output_of};
+use tandem_e2e::story::Local;
+use tandem_e2e::story::local::send;
+use tandem_support::child;
+
+use crate::support::HEAL_TIMEOUT;
+
+/// The image is sparse.
+const DISK_BYTES: u64 = 4 << 30;
+const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// `EXT4_IOC_SHUTDOWN`. With the flags below, it writes no data back.
+const SHUT_DOWN: Opcode = opcode::read::<u32>(b'X', 125);
+const COMMIT_JOURNAL: u32 = 1;
+const DISCARD_JOURNAL: u32 = 2;
+
+pub(super) struct Machine {
+    /// The disk and the boot id, while there is power.
+    mounts: Vec<Mount>,
+    data: PathBuf,
+    directory: ScratchDirectory,
+}
+
+impl Machine {
+    /// Mounts an empty disk at `data`.
+    pub(super) fn boot(data: &Path) -> Result<Self> {
+        ensure!(child::is_child(), "the test has no mounts of its own");
+        let mut machine = Self {
+            mounts: Vec::new(),
+            data: data.to_owned(),
+            directory: ScratchDirectory::new(None)?,
+        };
+        File::create(machine.image())?.set_len(DISK_BYTES)?;
+        output_of(Command::new("mkfs.ext4").arg("-q").arg(machine.image()))?;
+        machine.power_on()?;
+        std::fs::remove_dir(data.join("lost+found"))?;
+        Ok(machine)
+    }
+
+    /// Ends all processes at one moment, loses what they have not synced, and boots again. `keeps_journal` saves the
+    /// latest names and sizes of files, as if the file system had just committed them.
+    pub(super) fn cut_power(&mut self, local: &mut Local, keeps_journal: bool) -> Result<()> {
+        let signal_servers = |local: &Local, signal| {
+            for pid in local.server_processes() {
+                // The process may have exited in the meantime.
+                send(pid, signal).ok();
+            }
+        };
+        // The runtime has the Services. If it stopped first, the servers would finish all writes.
+        stop_at_once(&local.server_processes());
+        local.freeze_operator()?;
+        signal_servers(local, Signal::STOP);
+        self.shut_down_disk(keeps_journal)?;
+        local.kill_runtime();
+        self.mounts.clear();
+        wait_for("the end of the mount", HEAL_TIMEOUT, || {
+            signal_servers(local, Signal::KILL);
+            let devices = output_of(Command::new("losetup").arg("-j").arg(self.image()))?;
+            Ok(devices.trim().is_empty().then_some(()))
+        })?;
+        self.power_on()
+    }
+
+    fn image(&self) -> String {
+        format!("{}/disk", self.directory.path().display())
+    }
+
+    fn power_on(&mut self) -> Result<()> {
+        let boot_id = format!("{}/boot-id", self.directory.path().display());
+        std::fs::write(&boot_id, format!("boot-{}\n", fastrand::u64(..)))?;
+        self.mounts = vec![
+            Mount::new(&["-o", "loop", &self.image()], &self.data)?,
+            Mount::new(&["--bind", &boot_id], Path::new(BOOT_ID))?,
+        ];
+        Ok(())
+    }
+
+    #[expect(unsafe_code, reason = "no crate has this request")]
+    fn shut_down_disk(&self, keeps_journal: bool) -> Result<()> {
+        let root = File::open(&self.data)?;
+        // Any other file system must be left alone.
+        let device = root.metadata()?.dev();
+        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
+        let attribute = format!("/sys/dev/block/{major}:{minor}/loop/backing_file");
+        let image = std::fs::read_to_string(attribute).context("the disk is not mounted")?;
+        ensure!(
+            std::fs::canonicalize(self.image())? == Path::new(image.trim_end()),
+            "another disk is mounted: {image}"
+        );
+        let flags = if keeps_journal {
+            COMMIT_JOURNAL
+        } else {
+            DISCARD_JOURNAL
+        };
+        // SAFETY: the request reads one `u32`.
+        unsafe { ioctl(&root, Setter::<SHUT_DOWN, u32>::new(flags)) }
+            .context("failed to shut the disk down")
+    }
+}
+
+/// Unlike [`send`], it does not wait for one process before it signals the next.
+fn stop_at_once(processes: &[u32]) {
+    for pid in processes.iter().filter_map(|it| Pid::from_raw(*it as i32)) {
+        kill_process(pid, Signal::STOP).ok();
+    }
+}
