@@ -141,7 +141,7 @@ fn measure_checkpoint(settings: &Settings, kind: Kind) -> Result<Vec<f64>> {
     }
 }
 
-fn connect(server: &Server) -> Result<TcpStream> {
+pub(crate) fn connect(server: &Server) -> Result<TcpStream> {
     let stream = TcpStream::connect(server.address())?;
     stream.set_nodelay(true)?;
     stream.set_read_timeout(Some(Duration::from_mins(1)))?;
@@ -166,7 +166,7 @@ fn measure(settings: &Settings, kind: Kind, case: &Case) -> Result<Vec<f64>> {
 
 /// Sends batches whose numbers are spread over all elements. Returns the median and the longest time of a batch in
 /// milliseconds.
-fn time(
+pub(crate) fn time(
     stream: &mut TcpStream,
     line: &str,
     batches: u64,

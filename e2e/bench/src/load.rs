@@ -12,9 +12,10 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
+use tandem_proto::value::encode_command;
 
 use super::request::{Order, Requests};
 use super::scan::ReplyScanner;
@@ -39,6 +40,8 @@ pub struct Load<'a> {
     pub order: Order,
     /// Number of concurrent connections.
     pub connections: usize,
+    /// Number of databases, which the connections select by turns.
+    pub databases: usize,
     /// Requests per batch.
     pub pipeline: usize,
     /// Maximum number of requests.
@@ -89,6 +92,7 @@ impl<'a> Load<'a> {
             requests,
             order,
             connections: CONNECTIONS,
+            databases: 1,
             pipeline: 1,
             count_max: u64::MAX,
             time_max: None,
@@ -160,6 +164,9 @@ impl<'a> Driver<'a> {
         for index in 0..load.connections {
             let stream = std::net::TcpStream::connect(load.address)?;
             stream.set_nodelay(true)?;
+            if load.databases > 1 {
+                select(&stream, index % load.databases)?;
+            }
             stream.set_nonblocking(true)?;
             let mut stream = TcpStream::from_std(stream);
             let interest = Interest::READABLE | Interest::WRITABLE;
@@ -297,6 +304,15 @@ impl<'a> Driver<'a> {
         }
         Ok(())
     }
+}
+
+fn select(mut stream: &std::net::TcpStream, database: usize) -> Result<()> {
+    stream.set_read_timeout(Some(SILENCE_MAX))?;
+    stream.write_all(&encode_command(["SELECT", &database.to_string()]))?;
+    let mut reply = [0; 5];
+    stream.read_exact(&mut reply)?;
+    ensure!(&reply == b"+OK\r\n", "failed to select database {database}");
+    Ok(())
 }
 
 impl Connection {

@@ -1,15 +1,16 @@
 //! `bench`: compares Redis and Tandem, and prints each row of the table as soon as it is measured.
 
 use std::io::Write;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use clap::Parser;
 use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
 use tandem_bench::{
-    Comparison, Section, Settings, applications, cold_collections, collections, commands, disk,
-    distance, host, instructions, keeping_up, lag, latency, memory, merge, modules, overwrite,
-    queue, quorum, rejoin, restart, resync, throughput,
+    Comparison, Section, Settings, applications, cold_collections, collections, commands, device,
+    disk, distance, durable, host, instructions, keeping_up, lag, latency, memory, merge, modules,
+    overwrite, queue, quorum, rejoin, restart, resync, throughput,
 };
 use tandem_e2e::process::clean_up_on_exit;
 
@@ -31,6 +32,9 @@ const SECTIONS: [(Section, Run); 10] = [
 
 fn main() -> Result<()> {
     let settings = Settings::parse();
+    if let Some(Comparison::Device { image, write_us }) = &settings.comparison {
+        return device::run(image, Duration::from_micros(*write_us));
+    }
     ensure!(
         settings.comparison.is_none() || settings.only.is_empty(),
         "this comparison has no sections: leave out --only"
@@ -50,6 +54,15 @@ fn main() -> Result<()> {
         Some(Comparison::Quorum) => {
             table.begin("baseline", "quorum");
             return quorum::run(&settings, &mut table);
+        }
+        Some(Comparison::Durable { write_us }) => {
+            writeln!(
+                std::io::stdout(),
+                "Each server has its own ext4, on a loop device over FUSE whose writes take {write_us} us and overlap.\n"
+            )?;
+            table.begin("baseline", "always");
+            durable::run(&settings, &mut table);
+            return Ok(());
         }
         Some(Comparison::KeepingUp) => {
             table.begin("primary accepts", "replica applies");
@@ -93,7 +106,7 @@ fn main() -> Result<()> {
             table.begin("saved", "now");
             return instructions::run(&settings, options, &mut table);
         }
-        None => table.begin("Redis", "Tandem"),
+        None | Some(Comparison::Device { .. }) => table.begin("Redis", "Tandem"),
     }
     for (section, run) in SECTIONS {
         if settings.wants(section) {

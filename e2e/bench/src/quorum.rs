@@ -24,7 +24,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// How a group replicates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Mode {
+pub(crate) enum Mode {
     Redis,
     Async,
     Quorum,
@@ -117,11 +117,11 @@ fn compare(
 }
 
 /// A primary, followed by its two replicas.
-struct Group(Vec<Server>);
+pub(crate) struct Group(pub(crate) Vec<Server>);
 
 impl Group {
     /// Starts a group and loads its keys.
-    fn start(settings: &Settings, mode: Mode, fsync: Fsync) -> Result<Self> {
+    pub(crate) fn start(settings: &Settings, mode: Mode, fsync: Fsync) -> Result<Self> {
         let ports = [ports::free()?, ports::free()?, ports::free()?];
         let kind = match mode {
             Mode::Redis => Kind::Redis,

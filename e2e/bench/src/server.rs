@@ -15,6 +15,7 @@ use super::cgroup::Cgroup;
 use super::cores::{self, Side};
 use super::load::{Load, LoadReport};
 use super::settings::Settings;
+use super::volume::Volume;
 use tandem_e2e::client::{Client, watch_for};
 use tandem_e2e::process::{ScratchDirectory, ServerProcess};
 use tandem_e2e::story::ports;
@@ -67,6 +68,7 @@ pub struct Server {
     // Declared before the directory, so that the process is killed before its files are removed.
     process: ServerProcess,
     directory: ScratchDirectory,
+    _volume: Option<Volume>,
 }
 
 impl Server {
@@ -133,7 +135,10 @@ impl Server {
         mut command: Vec<String>,
         more: &[&str],
     ) -> Result<Self> {
-        let directory = ScratchDirectory::new(settings.dir.as_deref())?;
+        let parent = settings.dir.as_deref();
+        let volume = settings.write_time().map(|time| Volume::slow(parent, time));
+        let volume = volume.transpose()?;
+        let directory = ScratchDirectory::new(volume.as_ref().map(Volume::path).or(parent))?;
         let data = directory.path().join("data");
         std::fs::create_dir(&data).context("failed to make a data directory")?;
         let (port_text, data_text) = (port.to_string(), data.display().to_string());
@@ -178,6 +183,7 @@ impl Server {
             is_pinned,
             process,
             directory,
+            _volume: volume,
         };
         server.wait_until_it_answers()?;
         Ok(server)

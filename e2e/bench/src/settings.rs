@@ -35,6 +35,21 @@ pub enum Section {
 pub enum Comparison {
     /// Three instances in quorum mode: writes beside those of --redis with and without WAIT, and reads beside Async mode
     Quorum,
+    /// The default, `appendfsync always`, on volumes with slow writes: beside --redis, one database and `everysec`; needs
+    /// root
+    Durable {
+        /// Microseconds that a write of the device takes
+        #[arg(long, default_value_t = 1000)]
+        write_us: u64,
+    },
+    /// Serves a slow device for `durable`, which starts it
+    #[command(hide = true)]
+    Device {
+        /// The file that has the data
+        image: PathBuf,
+        /// Microseconds that a write takes
+        write_us: u64,
+    },
     /// The rate at which a replica applies writes, beside the rate at which its primary accepts them
     KeepingUp,
     /// Data many times larger than memory, beside Kvrocks; needs root. --rows selects among restart, replica and hash
@@ -296,6 +311,14 @@ impl Settings {
                 redis: redis.clone(),
                 ..self.clone()
             })
+    }
+
+    /// Returns the time of a device write, if each server gets a slow volume.
+    pub fn write_time(&self) -> Option<Duration> {
+        match self.comparison {
+            Some(Comparison::Durable { write_us }) => Some(Duration::from_micros(write_us)),
+            _ => None,
+        }
     }
 
     /// Returns the path of Kvrocks.
