@@ -3,15 +3,13 @@
 //!
 //! ```text
 //! operator ─▶ API server ◀─ kubelet: binds pods to a simulated node, and gives each an address
-//!     └─────▶ network ─▶ instances: one state machine per address answers the TANDEM commands
+//!     └─────▶ network ─▶ instances: the story supplies their answers to the TANDEM commands
 //! ```
 
-mod instances;
 mod kubelet;
 mod network;
 mod operator;
 
-pub use instances::Instances;
 pub use kubelet::{Kubelet, STORAGE_CLASS};
-pub use network::Network;
+pub use network::{Instances, Network, PORT};
 pub use operator::{Memory, Operator, Use};

@@ -16,10 +16,10 @@ use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
+use tandem_proto::ServerId;
 use tokio::task::JoinSet;
 
-use super::instances::Instances;
-use super::network::{Network, listen, lock};
+use super::network::{Instances, Network, listen, lock};
 
 /// A storage class without a provisioner.
 pub const STORAGE_CLASS: &str = "simulated";
@@ -42,7 +42,7 @@ impl Kubelet {
     pub async fn begin(
         client: &Client,
         namespace: &str,
-        instances: Arc<Mutex<Instances>>,
+        instances: Arc<Mutex<impl Instances>>,
     ) -> Result<Self> {
         create_node(client).await?;
         let mut tasks = JoinSet::new();
@@ -113,7 +113,7 @@ async fn renew_lease(client: Client) {
     }
 }
 
-async fn run_pods(pods: Api<Pod>, instances: Arc<Mutex<Instances>>) {
+async fn run_pods(pods: Api<Pod>, instances: Arc<Mutex<impl Instances>>) {
     let started = Mutex::new(BTreeSet::new());
     let events = watcher(pods.clone(), watcher::Config::default()).default_backoff();
     let (pods, instances, started) = (&pods, &instances, &started);
@@ -132,7 +132,7 @@ async fn run_pods(pods: Api<Pod>, instances: Arc<Mutex<Instances>>) {
 async fn reconcile(
     pods: &Api<Pod>,
     pod: &Pod,
-    instances: &Arc<Mutex<Instances>>,
+    instances: &Arc<Mutex<impl Instances>>,
     started: &Mutex<BTreeSet<String>>,
 ) -> Result<()> {
     let name = pod.name_any();
@@ -157,8 +157,8 @@ async fn reconcile(
             return Ok(());
         };
         let address = Network::address(number);
-        let (topology, server_id) = owner_of(pod).context("not a pod of the operator")?;
-        lock(instances).boot(&topology, &name, server_id, address);
+        let server_id = server_id_of(pod).context("not a pod of the operator")?;
+        lock(instances).boot(&name, server_id, address);
         listen(address, Arc::clone(instances)).await?;
         run(pods, &name, address).await?;
     }
@@ -211,10 +211,9 @@ async fn run(pods: &Api<Pod>, name: &str, address: IpAddr) -> Result<()> {
     Ok(())
 }
 
-/// Returns the resource of a pod and the server id in its arguments.
-fn owner_of(pod: &Pod) -> Option<(String, u32)> {
-    let topology = pod.labels().get("tandem.dev/resource")?.clone();
+/// Returns the server id in the arguments of a pod.
+fn server_id_of(pod: &Pod) -> Option<ServerId> {
     let arguments = pod.spec.as_ref()?.containers.first()?.args.as_ref()?;
     let at = arguments.iter().position(|word| word == "--server-id")?;
-    Some((topology, arguments.get(at + 1)?.parse().ok()?))
+    arguments.get(at + 1)?.parse().ok().map(ServerId)
 }

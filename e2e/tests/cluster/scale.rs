@@ -2,21 +2,25 @@
 //!
 //! `TANDEM_SCALE=200 TANDEM_CLUSTER=1 cargo test --workspace --features cluster --test cluster -- --ignored scale::`
 
+mod instances;
+mod model;
+
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt as _;
-use serde_json::json;
+use serde_json::{Value, json};
+use tandem_api::SingleMaster;
 use tandem_e2e::cluster::operator::install_definitions;
 use tandem_e2e::cluster::{Stage, wait_until};
-use tandem_e2e::scale::{Instances, Kubelet, Memory, Network, Operator, STORAGE_CLASS, Use};
+use tandem_e2e::scale::{Kubelet, Memory, Network, Operator, STORAGE_CLASS, Use};
 use tokio::runtime::Runtime;
 
 use crate::sharded;
+use instances::Simulated;
 
 /// Number of resources.
 const COUNT_VARIABLE: &str = "TANDEM_SCALE";
@@ -34,29 +38,30 @@ fn number(variable: &str, usual: u64) -> u64 {
     given.map_or(usual, |text| text.parse().unwrap())
 }
 
-fn manifests(count: u64) -> String {
-    let mut text = String::new();
-    for number in 0..count {
-        write!(
-            text,
-            "---
-apiVersion: tandem.dev/v1alpha1
-kind: DoubleMaster
-metadata:
-  name: dm{number}
-spec:
-  replicasPerMaster: 1
-  storage: {{size: 1Gi, className: {STORAGE_CLASS}}}
-  scheduling:
-    nodeSelector: {{tandem.dev/simulated: 'true'}}
-  auth: {{enabled: false}}
-  failover: {{hangTimeoutMs: 3000, linkTimeoutMs: 3000}}
-  reclaimPolicy: Delete
-"
-        )
-        .unwrap();
-    }
-    text
+/// Returns the specification of a resource on the simulated node.
+fn spec() -> Value {
+    json!({
+        "storage": {"size": "1Gi", "className": STORAGE_CLASS},
+        "scheduling": {"nodeSelector": {"tandem.dev/simulated": "true"}},
+        "auth": {"enabled": false},
+        "failover": {"hangTimeoutMs": 3000, "linkTimeoutMs": 3000},
+        "reclaimPolicy": "Delete",
+    })
+}
+
+/// Creates quorums of three and pairs of four by turns, with their default sizes. Returns the number of instances.
+fn create(stage: &Stage, count: u64) -> u64 {
+    let kinds = [("SingleMaster", 3), ("DoubleMaster", 4)]
+        .into_iter()
+        .cycle();
+    let create = |(number, (kind, instances))| {
+        let resource = json!({
+            "apiVersion": "tandem.dev/v1alpha1", "kind": kind, "metadata": {"name": format!("r{number}")}, "spec": spec(),
+        });
+        stage.apply(&resource.to_string()).unwrap();
+        instances
+    };
+    (0..count).zip(kinds).map(create).sum()
 }
 
 /// Resource usage during a window.
@@ -112,11 +117,6 @@ fn services(stage: &Stage) -> BTreeMap<String, Option<String>> {
     all.iter().map(version).collect()
 }
 
-fn write(instances: &Mutex<Instances>, is_written: bool) {
-    let mut instances = instances.lock().unwrap_or_else(PoisonError::into_inner);
-    instances.write(is_written);
-}
-
 /// Returns the bound for anonymous memory: 56 MiB for 200 resources. That leaves 8 MiB of a 64 MiB container for
 /// sockets and the code in use.
 fn anonymous_bytes_max(count: u64) -> u64 {
@@ -136,7 +136,7 @@ impl Drop for Remove<'_> {
 }
 
 /// Starts the simulated node and instances, with the runtime that drives them.
-fn simulate(stage: &Stage) -> (Runtime, Network, Kubelet) {
+fn simulate(stage: &Stage, instances: Arc<Mutex<Simulated>>) -> (Runtime, Network, Kubelet) {
     let world = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -146,7 +146,7 @@ fn simulate(stage: &Stage) -> (Runtime, Network, Kubelet) {
         let network = Network::open()?;
         // A client is driven by the runtime that created it, so this runtime needs its own.
         let client = stage.cluster().connect().await?;
-        let kubelet = Kubelet::begin(&client, stage.namespace(), network.instances()).await?;
+        let kubelet = Kubelet::begin(&client, stage.namespace(), instances).await?;
         Ok((network, kubelet))
     });
     let (network, kubelet) = begun.unwrap();
@@ -162,33 +162,36 @@ fn an_operator_with_many_resources_is_small_and_silent() {
     let count = number(COUNT_VARIABLE, USUAL_COUNT);
     let length = Duration::from_secs(number(WINDOW_VARIABLE, USUAL_WINDOW));
     let settle = Duration::from_secs(number(SETTLE_VARIABLE, USUAL_SETTLE));
-    let (_world, network, _kubelet) = simulate(&stage);
+    let instances = Arc::default();
+    let _simulation = simulate(&stage, Arc::clone(&instances));
     let _remove = Remove(&stage);
 
     install_definitions(&stage).unwrap();
-    stage.apply(&manifests(count)).unwrap();
+    let pod_count = create(&stage, count);
     let mut operator = Operator::start(stage.cluster().kubeconfig(), stage.namespace()).unwrap();
     let formed = wait_until_all_ready(&mut operator, count);
     let forming = formed.at - operator.begun();
     stage.says(format_args!(
-        "{count} resources, {} instances: all formed in {:.1} s, {:.0} calls each, {}",
-        4 * count,
+        "{count} resources, {pod_count} instances: all formed in {:.1} s, {:.0} calls each, {}",
         forming.as_secs_f64(),
         formed.calls as f64 / count as f64,
         formed.memory,
     ));
     let before = pods(&stage);
-    assert_eq!(before.len() as u64, 4 * count);
+    assert_eq!(before.len() as u64, pod_count);
 
     std::thread::sleep(settle);
     let rest = window(&operator, length);
     stage.says(row("at rest", &rest, count));
 
-    write(&network.instances(), true);
+    instances.lock().unwrap().is_written = true;
     std::thread::sleep(settle);
     let busy = window(&operator, length);
     stage.says(row("written to", &busy, count));
-    write(&network.instances(), false);
+    instances.lock().unwrap().is_written = false;
+
+    let quorum: SingleMaster = stage.get("r0").unwrap();
+    assert_eq!(quorum.status.unwrap().groups[0].elections, "Automatic");
 
     let pointed = services(&stage);
     let ended = Instant::now();
@@ -229,19 +232,13 @@ fn an_operator_with_many_resources_is_small_and_silent() {
 fn an_operator_balances_64_shards_and_is_silent_afterwards() {
     let stage = Stage::begin("many shards").unwrap();
     stage.cluster().ensure_own().unwrap();
-    let _simulation = simulate(&stage);
+    let _simulation = simulate(&stage, Arc::default());
     let _remove = Remove(&stage);
     install_definitions(&stage).unwrap();
     let mut operator = Operator::start(stage.cluster().kubeconfig(), stage.namespace()).unwrap();
     for shards in [32, 64] {
-        let template = json!({
-            "replicasPerMaster": 0,
-            "storage": {"size": "1Gi", "className": STORAGE_CLASS},
-            "scheduling": {"nodeSelector": {"tandem.dev/simulated": "true"}},
-            "auth": {"enabled": false},
-            "failover": {"hangTimeoutMs": 3000, "linkTimeoutMs": 3000},
-            "reclaimPolicy": "Delete",
-        });
+        let mut template = spec();
+        template["replicasPerMaster"] = json!(0);
         let spec =
             json!({"shards": shards, "partitions": 256, "template": {"doubleMaster": template}});
         let begun = Instant::now();

@@ -2,6 +2,8 @@
 //! plans are delayed or repeated, and the planner is cut off. It must leave alone the working instances that it cannot
 //! reach, and two instances must never write under one epoch. In the end, no write may be missing, `-rw`
 //! must have a target, and the plan must be idle.
+//!
+//! The scale tests run the same instances under a real operator; see `e2e/tests/cluster/scale/model.rs`.
 
 #![expect(
     clippy::unwrap_used,

@@ -6,7 +6,7 @@ use tandem_plan::Step;
 use tandem_proto::status::Role;
 use tandem_proto::status::quorum::{
     Authority, Ballot, Charter, CharterStamp, ELECTIONS_MAX, Election, ElectionCause, LeaderStatus,
-    Mandate, QuorumStatus, Term, Voters, are_same_seats, is_majority,
+    Mandate, Preferences, QuorumStatus, Term, Voters, are_same_seats, is_majority,
 };
 use tandem_proto::{Epoch, InstanceId};
 
@@ -18,8 +18,7 @@ fn id(name: &InstanceName) -> InstanceId {
 
 impl World {
     fn voter(&mut self, name: &InstanceName) -> &mut QuorumStatus {
-        let instance = self.instances.get_mut(name).unwrap();
-        instance.quorum.get_or_insert_default()
+        self.instance(name).quorum.get_or_insert_default()
     }
 
     fn promised(&self, name: &InstanceName) -> Term {
@@ -57,35 +56,40 @@ impl World {
                 self.claim_is(name, *epoch)
                     && self.stand(name, *epoch, Authority::Appointment, &quorum.voters)?
             }
-            Step::SetVoters { voters, .. } => {
-                let own = self.voter(name);
-                let is_bound = own.charter.as_deref().is_some_and(Charter::is_binding);
-                match &mut own.leader {
-                    Some(leader) if !is_bound && leader.voters.version < voters.version => {
-                        leader.voters.clone_from(voters);
-                        true
-                    }
-                    _ => false,
-                }
-            }
+            Step::SetVoters { voters, .. } => self.set_voters(name, voters),
             Step::Prefer { preferences, .. } if !preferences.are_valid() => {
                 return Err(format!("`{step}` is invalid"));
             }
             Step::Prefer {
                 seen, preferences, ..
-            } => {
-                let own = self.voter(name);
-                match &mut own.leader {
-                    Some(leader) if CharterStamp::of(own.charter.as_deref()) == *seen => {
-                        leader.pending = Some(Box::new(preferences.clone()));
-                        true
-                    }
-                    _ => false,
-                }
-            }
+            } => self.prefer(name, *seen, preferences),
             _ => return Ok(None),
         };
         Ok(Some(is_done.then_some(()).ok_or_else(|| "refused".into())))
+    }
+
+    /// Changes the voters of a leader without a binding charter, and returns whether it has.
+    pub(crate) fn set_voters(&mut self, name: &InstanceName, voters: &Voters) -> bool {
+        let own = self.voter(name);
+        let is_bound = own.charter.as_deref().is_some_and(Charter::is_binding);
+        let leader = own.leader.as_mut();
+        let leader = leader.filter(|it| !is_bound && it.voters.version < voters.version);
+        leader.map(|it| it.voters.clone_from(voters)).is_some()
+    }
+
+    /// Asks a leader for another charter, and returns whether it has accepted.
+    pub(crate) fn prefer(
+        &mut self,
+        name: &InstanceName,
+        seen: CharterStamp,
+        wanted: &Preferences,
+    ) -> bool {
+        let own = self.voter(name);
+        let is_current = CharterStamp::of(own.charter.as_deref()) == seen;
+        let leader = own.leader.as_mut().filter(|_| is_current);
+        leader
+            .map(|it| it.pending = Some(Box::new(wanted.clone())))
+            .is_some()
     }
 
     /// Promotes an instance in Async mode, which ends the charter of the voters that it reaches.
@@ -188,7 +192,7 @@ impl World {
     }
 
     /// Runs a candidacy, and returns whether it has won.
-    fn stand(
+    pub(crate) fn stand(
         &mut self,
         name: &InstanceName,
         epoch: Epoch,

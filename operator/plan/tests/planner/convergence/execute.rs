@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use tandem_api::InstanceName;
 use tandem_plan::fleet::FleetPlan;
-use tandem_plan::{Claim, Peer, Resync, Step};
+use tandem_plan::{Claim, Resync, Step};
 use tandem_proto::status::{LinkKind, LinkState, Role};
 use tandem_proto::{Epoch, ServerId};
 
@@ -136,14 +136,12 @@ impl World {
                 if !self.claims.values().any(lost) {
                     return Ok(Err("claim moved on".into()));
                 }
-                let target = self.instances.get_mut(instance).ok_or("unknown")?;
-                target.epoch = target.epoch.max(*epoch);
-                target.role = Role::Waiting;
-                target.links.clear();
+                self.instance(instance).demote(*epoch);
                 Ok(Ok(()))
             }
             Step::Peer { instance, peers } => {
-                self.set_peers(instance, peers);
+                let peers: Vec<_> = peers.iter().map(|it| it.instance.clone()).collect();
+                self.set_peers(instance, &peers);
                 Ok(Ok(()))
             }
             Step::Remove {
@@ -194,7 +192,7 @@ impl World {
         }
     }
 
-    fn start(&mut self, name: &InstanceName, server_id: ServerId) {
+    pub(crate) fn start(&mut self, name: &InstanceName, server_id: ServerId) {
         let (now, revision) = (self.now, self.revision);
         let instance = self
             .instances
@@ -337,15 +335,12 @@ impl World {
         Ok(())
     }
 
-    fn set_peers(&mut self, name: &InstanceName, peers: &[Peer]) {
-        let is_peer = |to: &InstanceName| peers.iter().any(|peer| peer.instance == *to);
-        if let Some(instance) = self.instances.get_mut(name) {
-            let links = &mut instance.links;
-            links.retain(|to, link| link.kind != LinkKind::Peer || is_peer(to));
-        }
+    pub(crate) fn set_peers(&mut self, name: &InstanceName, peers: &[InstanceName]) {
+        let links = &mut self.instance(name).links;
+        links.retain(|to, link| link.kind != LinkKind::Peer || peers.contains(to));
         for peer in peers {
-            if !self.instances[name].links.contains_key(&peer.instance) {
-                self.link(name, &peer.instance, LinkKind::Peer);
+            if !self.instances[name].links.contains_key(peer) {
+                self.link(name, peer, LinkKind::Peer);
             }
         }
     }

@@ -13,24 +13,6 @@ use super::world::{Scope, World};
 const TICK_MS: u64 = 100;
 
 impl World {
-    /// Records the outcome of one round of probes, as the operator does.
-    pub(crate) fn note_stalls(&mut self) {
-        let Some(mut stalls) = self.stalls.take() else {
-            return;
-        };
-        stalls.operator_ran(self.now, &self.fleet.timing);
-        for (name, instance) in &self.instances {
-            match instance.running_since {
-                Some(started_at) if self.answers(name) => {
-                    stalls.answered(name, started_at, self.now, &self.fleet.timing);
-                }
-                Some(_) => {}
-                None => stalls.refused(name),
-            }
-        }
-        self.stalls = Some(stalls);
-    }
-
     /// Returns a resource with default timeouts and one replica per group, ready.
     fn formed(make: fn(serde_json::Value) -> Fleet) -> Self {
         let spec = serde_json::json!({"replicasPerMaster": 1, "failover": {"spreadDelayMs": 0}});

@@ -32,6 +32,7 @@ impl World {
                 transfer: None,
             })
             .collect();
+        let is_primary = instance.role.is_primary();
         let others = self.instances.keys().filter(|it| *it != name);
         InstanceStatus {
             format: 1,
@@ -39,9 +40,9 @@ impl World {
             cluster_id: "c".into(),
             server_id: instance.server_id,
             epoch: instance.epoch,
-            incarnation: None,
+            incarnation: is_primary.then(|| format!("{:016x}", instance.incarnation)),
             role: instance.role,
-            writable: instance.role.is_primary(),
+            writable: is_primary,
             not_writable_reason: None,
             eligible: true,
             not_eligible_reason: None,

@@ -45,6 +45,22 @@ pub(crate) struct Instance {
     pub(crate) quorum: Option<QuorumStatus>,
 }
 
+impl Instance {
+    /// Takes one write, if it is a primary.
+    pub(crate) fn write(&mut self) {
+        if self.role.is_primary() {
+            let origin = (self.server_id, self.epoch, self.incarnation);
+            *self.data.entry(origin).or_insert(0) += 1;
+        }
+    }
+
+    pub(crate) fn demote(&mut self, epoch: Epoch) {
+        self.epoch = self.epoch.max(epoch);
+        self.role = Role::Waiting;
+        self.links.clear();
+    }
+}
+
 /// The latest attempt at a step.
 #[derive(Debug, Default)]
 pub(crate) struct LastAttempt {
@@ -146,6 +162,10 @@ impl World {
         }
     }
 
+    pub(crate) fn instance(&mut self, name: &InstanceName) -> &mut Instance {
+        self.instances.get_mut(name).unwrap()
+    }
+
     pub(crate) fn is_up(&self, name: &InstanceName) -> bool {
         self.instances
             .get(name)
@@ -190,7 +210,9 @@ impl World {
         let names: Vec<InstanceName> = self.instances.keys().cloned().collect();
         for name in &names {
             if self.is_up(name) {
-                self.write(name);
+                if self.clients_gone_ms(name) == 0 {
+                    self.instance(name).write();
+                }
                 self.pull(name);
             }
         }
@@ -213,6 +235,24 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Records the outcome of one round of probes, as the operator does.
+    fn note_stalls(&mut self) {
+        let Some(mut stalls) = self.stalls.take() else {
+            return;
+        };
+        stalls.operator_ran(self.now, &self.fleet.timing);
+        for (name, instance) in &self.instances {
+            match instance.running_since {
+                Some(started_at) if self.answers(name) => {
+                    stalls.answered(name, started_at, self.now, &self.fleet.timing);
+                }
+                Some(_) => {}
+                None => stalls.refused(name),
+            }
+        }
+        self.stalls = Some(stalls);
     }
 
     /// Completes the late promotions that are due. An instance that has been reachable since it lost the claim must
@@ -249,17 +289,6 @@ impl World {
             }
         }
         Ok(())
-    }
-
-    fn write(&mut self, name: &InstanceName) {
-        let targeted = self.clients_gone_ms(name) == 0;
-        let Some(instance) = self.instances.get_mut(name) else {
-            return;
-        };
-        if targeted && instance.role.is_primary() {
-            let origin = (instance.server_id, instance.epoch, instance.incarnation);
-            *instance.data.entry(origin).or_insert(0) += 1;
-        }
     }
 
     fn pull(&mut self, name: &InstanceName) {
