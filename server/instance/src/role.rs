@@ -2,10 +2,11 @@
 //! a change of role reaches the identity file.
 
 use crate::base::random::random_u64;
-use crate::identity::{Meta, StoredRole, Target};
+use crate::identity::{Meta, Sibling, StoredRole, Target};
 use crate::lost::describe_holes;
 use crate::state::{Instance, known_epoch};
 use std::io;
+use tandem_link::neighbours::Neighbour;
 use tandem_link::role::{Appointment, RoleError, RoleHost};
 use tandem_link::shards::Shards;
 use tandem_link::tenure::Tenure;
@@ -155,7 +156,17 @@ impl Instance {
         target: Target,
         discards: bool,
     ) -> Result<(), RoleError> {
+        let elected = self.quorum.standing().promised_to;
         self.role.follow(self, epoch, |meta| {
+            // The handshake would add it too, but a failover would wait for that further sync.
+            let is_elected = |it: &Neighbour| it.instance_id == elected && it.address == target;
+            let is_known = meta.siblings.iter().any(|it| it.instance_id == elected);
+            if !is_known && meta.neighbours.iter().any(is_elected) {
+                meta.siblings.push(Sibling {
+                    instance_id: elected,
+                    target: Some(target.clone()),
+                });
+            }
             let discards = discards || meta.discards_for.as_ref() == Some(&target);
             meta.discards_for = discards.then(|| target.clone());
             meta.follow = Some(target);

@@ -164,7 +164,7 @@ impl Syncer {
             }
             let is_due = |it: &Database| {
                 are_all_due
-                    || (are_new_due && it.log.synced() == Lsn::ZERO)
+                    || (it.log.synced() == Lsn::ZERO && (are_new_due || it.log.is_full()))
                     || self.has_step(it)
                     // It keeps its file open until then.
                     || it.log.has_ended()

@@ -45,7 +45,13 @@ fn read_replacement(disk: &dyn Disk, path: &Path) -> io::Result<Option<Vec<u8>>>
         let parts = bytes.split_at_checked(head_of(&[]).len());
         parts.is_some_and(|(head, rest)| head == head_of(rest).as_bytes())
     };
-    Ok(disk.read(&temporary_of(path))?.filter(is_intact))
+    let file = match disk.open(&temporary_of(path)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+        opened => opened?,
+    };
+    let mut bytes = vec![0; file.len()? as usize];
+    file.read_at(0, &mut bytes)?;
+    Ok(Some(bytes).filter(is_intact))
 }
 
 /// Reads a file. Returns `None` if it does not exist.

@@ -294,8 +294,9 @@ impl Disk for RealDisk {
     fn replace_checked(&self, paths: &[&Path], bytes: &[u8]) -> io::Result<()> {
         let temporaries: Vec<PathBuf> = paths.iter().map(|it| temporary_of(it)).collect();
         if let Err(error) = write_together(&temporaries, bytes) {
+            // An intact one would take effect at the next start.
             for temporary in &temporaries {
-                drop(fs::remove_file(temporary));
+                drop(create_private(temporary));
             }
             return Err(error);
         }

@@ -76,7 +76,7 @@ pub fn give(
     }
 
     // Clients wait from `Leave` until `Closed`, which needs a synced log. This leaves less to sync while they do.
-    database.make_durable()?;
+    database.sync()?;
     confirm()?;
 
     // After an `Intent`, the map can no longer cancel the move.

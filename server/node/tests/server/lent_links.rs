@@ -12,6 +12,9 @@ use tandem_merge::steady::Reading;
 use tandem_proto::value::Value;
 use tandem_support::proxy::{Direction, Proxy};
 
+/// A link is lent only while writes follow each other closely, which a sync between them could prevent.
+const UNSYNCED: &[&str] = &["--appendfsync", "everysec"];
+
 /// Increments `count` until an I/O thread has sent several of these writes itself. Returns the last value.
 fn write_directly(primary: &Site, client: &mut Client) -> i64 {
     let enough = primary.direct_batches() + 3;
@@ -33,7 +36,8 @@ fn handshakes(primary: &Site) -> u64 {
 
 /// Runs each kind of work that ends a loan, and checks that the links last and lose nothing.
 fn alternate_with_other_work(words: &[&str]) {
-    let [primary, second, third] = group(&[&["--binlog-file-size", "4mb"], words].concat());
+    let [primary, second, third] =
+        group(&[&["--binlog-file-size", "4mb"], UNSYNCED, words].concat());
     let before = handshakes(&primary);
     let mut client = primary.client();
     let mut subscriber = third.client();
@@ -73,7 +77,7 @@ fn a_link_with_tls_is_lent_too() {
 
 #[test]
 fn a_lent_link_continues_when_an_ack_opens_its_window() {
-    let [primary, second, third] = group(&["--sync-window-size", "1"]);
+    let [primary, second, third] = group(&[&["--sync-window-size", "1"], UNSYNCED].concat());
     let mut client = primary.client();
     let value = "x".repeat(20_000);
     std::thread::scope(|scope| {
@@ -90,7 +94,7 @@ fn a_lent_link_continues_when_an_ack_opens_its_window() {
 
 #[test]
 fn both_replicas_can_show_the_last_write_although_no_other_follows() {
-    let [primary, second, third] = group(&[]);
+    let [primary, second, third] = group(UNSYNCED);
     let count = write_directly(&primary, &mut primary.client());
     for replica in [second, third] {
         replica.client().wait_for_value("count", &count.to_string());
@@ -99,7 +103,7 @@ fn both_replicas_can_show_the_last_write_although_no_other_follows() {
 
 #[test]
 fn a_write_after_a_cut_does_not_pass_a_lent_link() {
-    let [primary, second, third] = group(&[]);
+    let [primary, second, third] = group(UNSYNCED);
     write_directly(&primary, &mut primary.client());
     write_alone(&primary, "SET alone 1");
     for replica in [second, third] {
@@ -109,7 +113,7 @@ fn a_write_after_a_cut_does_not_pass_a_lent_link() {
 
 #[test]
 fn a_voter_that_stops_reading_holds_up_no_write_and_catches_up() {
-    let mut sites = [(); 3].map(|()| Site::prepare(&[PAUSED, PATIENT].concat()));
+    let mut sites = [(); 3].map(|()| Site::prepare(&[PAUSED, PATIENT, UNSYNCED].concat()));
     let proxy = free_port();
     let trap = Arc::<Trap>::default();
     let on_link = Arc::clone(&trap);
@@ -184,7 +188,7 @@ fn a_stalled_io_thread_holds_up_no_write_of_another() {
     let trap = Arc::<Trap>::default();
     let mut machines: [Machine; 3] = Default::default();
     machines[0].clocks = trap.clone();
-    let [primary, _second, _third] = group_on(&[], &machines);
+    let [primary, _second, _third] = group_on(UNSYNCED, &machines);
     let written = Arc::<AtomicU64>::default();
     let is_over = Arc::<AtomicBool>::default();
     // Connections go to the two threads in turn.

@@ -93,7 +93,7 @@ fn a_database_that_has_lost_its_log_before_its_first_checkpoint_counts_as_lost()
     let (mut one, mut two) = pair(&[]);
     assert_eq!(one.client().integer(&["EXISTS", "key"]), 0);
     let database = one.directory().join("db0");
-    let manifest = std::fs::read(database.join("MANIFEST")).expect("a file");
+    assert!(database.join("NEW").exists());
     one.client().ok(&["SET", "key", "1"]);
     converged(&one, &two);
     two.end();
@@ -101,7 +101,7 @@ fn a_database_that_has_lost_its_log_before_its_first_checkpoint_counts_as_lost()
     // A stop may write a checkpoint, which a kill would not.
     std::fs::remove_dir_all(&database).expect("a directory");
     std::fs::create_dir(&database).expect("a directory");
-    std::fs::write(database.join("MANIFEST"), manifest).expect("a file");
+    std::fs::write(database.join("NEW"), "").expect("a file");
     one.begin();
     assert!(one.identity().lost_databases.contains(&StoredDatabase(0)));
     two.begin();

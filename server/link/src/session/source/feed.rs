@@ -20,8 +20,7 @@ use crate::message::{FRAME_BYTES_MAX, FullMode, Message, RecordsFrame, Verdict};
 use crate::session::endpoint::{Endpoint, Permit};
 use crate::session::origins::announce_origins;
 use crate::session::view::{SharedView, View};
-use parts::Part;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tandem_merge::record::{peek, without_merge_step};
 use tandem_merge::{Dot, OriginIndex, VersionVector};
 use tandem_proto::StoredDatabase;
@@ -105,6 +104,16 @@ pub(super) enum Audience {
     Candidate,
     /// Others could not discard a record, so they get only committed ones.
     Outsider,
+}
+
+/// A part of a joint write that was read, and not sent yet.
+struct Part {
+    joint: Joint,
+    /// LSN of its first byte.
+    start: Lsn,
+    record: Vec<u8>,
+    /// For each database of the joint write, an LSN after its part.
+    ends: OnceLock<Vec<Lsn>>,
 }
 
 /// One database that is sent to one receiver.
@@ -394,7 +403,12 @@ impl Feed {
                     }
                 } else if !view.holds(origin, sequence) {
                     if let Some(joint) = joint {
-                        self.part = Some(Part::new(joint, &entry));
+                        self.part = Some(Part {
+                            joint,
+                            start: entry.start,
+                            record: entry.payload.to_vec(),
+                            ends: OnceLock::new(),
+                        });
                         break;
                     }
                     echoes += u64::from(self.own == Some(origin));

@@ -57,7 +57,7 @@ fn a_user_that_is_deleted_just_before_the_switch_does_not_exist_in_the_new_shard
     define(&old, "app", 1);
     old.client().ok(&["SET", &key_of(0), "1"]);
     // The old shard syncs the partition when it is asked for it.
-    gate.hold_logs("/db0/");
+    gate.hold_syncs("/db0/");
     cluster.order(0, number);
     until("the new shard has the user, and asks", || {
         new.client().line("ACL USERS") == "[app default]" && gate.is_reached()

@@ -68,11 +68,14 @@ impl Log {
         for directory in directories.filter(|it| !it.as_os_str().is_empty()) {
             let synced = self.timing.measure(|| self.disk.sync_directory(directory));
             match synced {
-                Err(error) if let Some(obstacle) = LogError::transient(&error) => {
-                    return Err(obstacle);
+                Err(error) if LogError::transient(&error).is_some() => {
+                    return Err(self.note_failure(&error));
                 }
                 synced => self.check_sync(synced)?,
             }
+        }
+        if self.writer.lock().queue.is_empty() {
+            self.full.store(false, Ordering::Release);
         }
         Ok(())
     }

@@ -9,37 +9,17 @@
 //! the place if it waits at a later joint write, or has read all that its log had when the wait began. The joint write
 //! with the lowest number therefore waits only for feeds that advance.
 
-use super::{Feed, Stage};
+use super::{Feed, Part, Stage};
 use crate::message::Message;
 use crate::session::source::receiver::Receiver;
 use std::collections::BTreeMap;
-use std::sync::OnceLock;
 use tandem_proto::StoredDatabase;
 use tandem_store::Lsn;
-use tandem_store::log::{Entry, Joint};
+use tandem_store::log::Joint;
 
 type Feeds = BTreeMap<StoredDatabase, Feed>;
 
-/// A part that was read, and not sent yet.
-pub(super) struct Part {
-    joint: Joint,
-    /// LSN of its first byte.
-    pub(super) start: Lsn,
-    record: Vec<u8>,
-    /// For each database of the joint write, an LSN after its part.
-    ends: OnceLock<Vec<Lsn>>,
-}
-
 impl Part {
-    pub(super) fn new(joint: Joint, entry: &Entry<'_>) -> Self {
-        Self {
-            joint,
-            start: entry.start,
-            record: entry.payload.to_vec(),
-            ends: OnceLock::new(),
-        }
-    }
-
     fn is_ready(&self, feeds: &Feeds) -> bool {
         let Joint { number, databases } = &self.joint;
         let end = |it| {
