@@ -526,6 +526,8 @@ fn config_set_rejects_keys_without_effect() {
 #[test]
 fn whatever_config_get_shows_can_be_set_back() {
     for mut config in [Config::default(), unusual()] {
+        // Whoever sets `always` keeps it under a later eviction policy, so that differs from `auto`.
+        config.appendfsync = Some(config.fsync_policy());
         let before = config.clone();
         for (name, value) in config.matching(b"*") {
             if value != "(redacted)" {

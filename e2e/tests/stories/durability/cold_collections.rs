@@ -16,7 +16,12 @@ const CHANGES: usize = 200;
 /// Returns a server with `count` collections of `len` elements each, none of which is in memory. The scores of a sorted
 /// set are its ranks.
 pub(super) fn cold_server(command: &str, count: usize, len: usize) -> Result<Server> {
-    let mut server = Server::start(&[("scrub-rate", "0"), ("io-threads", "1")])?;
+    let mut server = Server::start(&[
+        ("scrub-rate", "0"),
+        ("io-threads", "1"),
+        // The ring would add a block for each write.
+        ("appendfsync", "everysec"),
+    ])?;
     let mut connection = server.instance().connect()?;
     for key in 0..count {
         for first in (0..len).step_by(BATCH) {

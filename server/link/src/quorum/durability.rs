@@ -48,7 +48,8 @@ impl Quorum {
         if changed().is_none() {
             return Ok(());
         }
-        let _fence = self.fence.write();
+        // It excludes promotions and other changes, and lets the links go on.
+        let _fence = self.fence.upgradable_read();
         let Some(next) = changed() else {
             return Ok(());
         };

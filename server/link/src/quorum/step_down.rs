@@ -2,6 +2,7 @@
 //! actions.
 
 use super::barrier::{Barrier, Passage};
+use super::lease::Lease;
 use super::state::Quorum;
 use crate::Rule;
 use tandem_store::Store;
@@ -11,7 +12,7 @@ use tandem_store::Store;
 pub const DRAIN_MS: u64 = 50;
 /// Longest wait for the commands that are under way.
 pub const STEP_DOWN_MS: u64 = 150;
-/// Upper bound of the wait for a majority to have the last writes, which is a quarter of the election timeout.
+/// Longest wait for a majority to have the last writes. Without a lease, it ends after a quarter of the election timeout.
 const COMMIT_MS_MAX: u64 = 1_000;
 
 /// The next action of a leader that steps down.
@@ -38,8 +39,17 @@ enum Stage {
     Serving,
     Draining { until_ms: u64 },
     Stopped,
-    Committing { barrier: Barrier, until_ms: u64 },
+    Committing { barrier: Barrier, since_ms: u64 },
     Answered,
+}
+
+/// Returns the end of a wait for the last writes. A majority that still grants leases only needs time for its disks.
+fn patience_ms(quorum: &Quorum, since_ms: u64) -> u64 {
+    let mut wait_ms = quorum.timing().election_timeout_ms / 4;
+    if let Lease::Until(end_ms) = quorum.lease() {
+        wait_ms = wait_ms.max(end_ms.saturating_sub(since_ms));
+    }
+    since_ms + wait_ms.clamp(STEP_DOWN_MS, COMMIT_MS_MAX)
 }
 
 impl StepDown {
@@ -78,12 +88,14 @@ impl StepDown {
                     drop(database.flush_all());
                 }
                 let barrier = Barrier::new(store, quorum.generation(), now_ms);
-                let commit_ms = quorum.timing().election_timeout_ms / 4;
-                let until_ms = now_ms + commit_ms.clamp(STEP_DOWN_MS, COMMIT_MS_MAX);
-                self.0 = Stage::Committing { barrier, until_ms };
-                Departure::Wait(until_ms)
+                self.0 = Stage::Committing {
+                    barrier,
+                    since_ms: now_ms,
+                };
+                Departure::Wait(patience_ms(quorum, now_ms))
             }
-            Stage::Committing { until_ms, .. } => {
+            Stage::Committing { since_ms, .. } => {
+                let until_ms = patience_ms(quorum, since_ms);
                 if now_ms < until_ms && !self.is_decided(quorum, store) {
                     return Departure::Wait(until_ms);
                 }

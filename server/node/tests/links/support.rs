@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant as Moment};
 use tandem_config::{Config, LINK_PORT_OFFSET};
 use tandem_instance::Instance;
@@ -83,12 +84,31 @@ impl Setup {
     }
 }
 
+/// The thread that makes the logs of an instance durable.
+struct Committer(Arc<Instance>, Option<JoinHandle<()>>);
+
+impl Committer {
+    fn start(instance: &Arc<Instance>) -> Self {
+        let own = Arc::clone(instance);
+        let commit = move || (own.syncer).commit(&own.store, |_| own.logs.announce_durable());
+        Self(Arc::clone(instance), Some(std::thread::spawn(commit)))
+    }
+}
+
+impl Drop for Committer {
+    fn drop(&mut self) {
+        self.0.syncer.stop();
+        drop(self.1.take().map(JoinHandle::join));
+    }
+}
+
 /// An instance with its links.
 pub(crate) struct Node {
     pub(crate) instance: Arc<Instance>,
     pub(crate) frontend: Arc<Frontend>,
     pub(crate) links: Arc<Links>,
     pub(crate) port: u16,
+    _committer: Committer,
 }
 
 impl Node {
@@ -144,6 +164,7 @@ impl Node {
         )
         .expect("listens");
         Self {
+            _committer: Committer::start(&instance),
             instance,
             frontend,
             links,

@@ -171,8 +171,9 @@ impl World {
         let disk = self.instances[at].disk.clone();
         let what = self.random.below(4);
         match what {
-            0 => disk.fail_syncs(1),
-            1 => disk.fill_at_sync(1),
+            // The log is synced in place of a ring that fails.
+            0 => disk.fail_syncs(self.random.pick(&[1, 2])),
+            1 => disk.fill_at_sync(self.random.pick(&[1, 2])),
             _ => {
                 let room = self.random.below(1_500);
                 disk.set_capacity(Some(disk.used_bytes() + room));

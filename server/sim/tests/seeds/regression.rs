@@ -163,11 +163,14 @@ fn a_replica_that_is_ahead_and_connects_during_an_earlier_handover_gets_another(
 fn a_damaged_replica_that_is_ahead_is_repaired_after_its_handover() {
     let mut world = with_former_primary_ahead();
     world.appoint(B, 2);
+    // Else the start would repair the log from the ring.
+    world.database(A).sync().unwrap();
     world.stop(A, Crash::Process);
     let instance = &mut world.instances[A];
     let segments = instance.disk.files_in(Path::new("data/db0/log"));
     let length = instance.disk.bytes(&segments[1]).unwrap().len();
-    instance.disk.flip(&segments[1], length / 2, 1);
+    // Some entries are no records.
+    (length / 2..length).for_each(|offset| instance.disk.flip(&segments[1], offset, 1));
     instance.is_damaged = true;
     instance.has_hidden_damage = true;
     let has_holes = |it: &World| it.instances[A].obstacle() == Some(Obstacle::Holes);
@@ -316,7 +319,8 @@ fn a_scale_down_does_not_wait_for_a_former_voter_with_a_failed_disk() {
     // Only a failed sync of records poisons the log, so the next write must create no file.
     world.write(A, "SET first 1");
     world.reach("all have the first write", World::has_converged);
-    world.instances[SURPLUS].disk.fail_syncs(1);
+    // The ring fails first.
+    world.instances[SURPLUS].disk.fail_syncs(2);
     world.write(A, "SET last 1");
     world.reach("the last voter has a failed disk", |it| {
         it.instances[SURPLUS].obstacle() == Some(Obstacle::Poisoned)

@@ -161,7 +161,8 @@ impl World {
                 ));
             }
             "hang-disk" => instance.pause = Some((Pause::Disk, u64::MAX)),
-            "fail-disk" => instance.disk.fail_syncs(1),
+            // The ring, and then the log that is synced in its place.
+            "fail-disk" => instance.disk.fail_syncs(2),
             // Ends a crash or a hang.
             "start" => {
                 instance.pause = None;

@@ -147,7 +147,7 @@ fn add_jointly(
     let (key, mut drafted, mut elements) = (key_of(life), Vec::new(), BTreeMap::new());
     for database in databases {
         let element = *elements.entry(database.number).or_insert(ledger.next());
-        let mut locked = database.lock_one(&key, now)?;
+        let locked = database.lock_one(&key, now)?;
         let ((), effects) = locked.draft(|draft| {
             draft.put(&key, Kind::Set, element.to_string().as_bytes(), b"");
         })?;

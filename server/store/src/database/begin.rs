@@ -88,6 +88,10 @@ pub(super) fn begin(
             }
             // A crash has interrupted the first checkpoint, perhaps after its run.
             drop(Tree::create(engine, &directory.join(&first.tree))?);
+            if let Ok(mut start) = resume(first.clone(), engine, directory, Format::Current) {
+                start.lacks_manifest = true;
+                return Ok(start);
+            }
             first.store(disk, directory)?;
             manifest = Ok(Some((first, Format::Current)));
         }

@@ -527,6 +527,15 @@ fn replay_log(
     point: &SyncPoint,
     replay: &mut Replay,
 ) -> Result<Recovered, StoreError> {
+    // The process may have ended before the first sync, and all that is recovered counts as durable.
+    if point.lsn == Lsn::ZERO {
+        for above in Log::directories_above(&directory.join("log")) {
+            match disk.sync_directory(above) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+                synced => synced.map_err(StoreError::io("sync the directory of a log"))?,
+            }
+        }
+    }
     let first = SegmentHead {
         number: 1,
         base: Lsn::ZERO,

@@ -24,13 +24,8 @@ impl Database {
         if is_first && disk.read(&Manifest::path(directory))?.is_none() {
             // The power loss may have taken the whole directory.
             mark_new(disk, directory)?;
+            disk.sync_directory(directory)?;
         }
-        let end = Piece::write_back(disk, &directory.join("log"), &pieces)?;
-        if is_first {
-            let log = directory.join("log");
-            let mut names = log.ancestors().take(3);
-            names.try_for_each(|it| disk.sync_directory(it))?;
-        }
-        Ok(end)
+        Piece::write_back(disk, &directory.join("log"), &pieces)
     }
 }

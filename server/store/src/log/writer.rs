@@ -437,7 +437,13 @@ impl Log {
         }
         let file = match prepared {
             Some(file) => file,
-            None => self.disk.create(&path)?,
+            None => {
+                if self.synced() == Lsn::ZERO {
+                    let mut above = Self::directories_above(&self.directory);
+                    above.try_for_each(|it| self.disk.sync_directory(it))?;
+                }
+                self.disk.create(&path)?
+            }
         };
         *self.open.lock() = (info.number, Arc::clone(&file));
         let replaced = self.segments.lock().insert(info.number, info.clone());

@@ -68,7 +68,7 @@ impl Site {
         let databases: Vec<_> = numbers.iter().map(open).collect::<Result<_, _>>()?;
         let mut drafted = Vec::new();
         for database in &databases {
-            let mut locked = database.lock_one(key, 1)?;
+            let locked = database.lock_one(key, 1)?;
             let ((), effects) = locked.draft(|draft| draft.set(key, &value, NEVER))?;
             drafted.push((locked, effects));
         }

@@ -5,6 +5,7 @@ use crate::disk::DiskFile;
 use crate::log::segment::path_of;
 use crate::lsn::Lsn;
 use std::io;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -62,10 +63,16 @@ impl Log {
         !self.writer.lock().ended.is_empty()
     }
 
-    /// Syncs the directories of a new log: its own, that of its database, and the data directory.
+    /// Returns the directories that are not synced while a log is new: the data directory, that of its database, and
+    /// its own. In this order, it never exists without the mark of a new database.
+    pub(crate) fn directories_above(log: &Path) -> impl Iterator<Item = &Path> {
+        let directories: Vec<_> = log.ancestors().take(3).collect();
+        let is_named = |it: &&Path| !it.as_os_str().is_empty();
+        directories.into_iter().rev().filter(is_named)
+    }
+
     fn sync_names(&self) -> Result<(), LogError> {
-        let directories = self.directory.ancestors().take(3);
-        for directory in directories.filter(|it| !it.as_os_str().is_empty()) {
+        for directory in Self::directories_above(&self.directory) {
             let synced = self.timing.measure(|| self.disk.sync_directory(directory));
             match synced {
                 Err(error) if LogError::transient(&error).is_some() => {

@@ -266,7 +266,8 @@ fn records_of_unknown_origins_are_not_served_to_readers_that_start_after_the_dam
     site.database.sync().unwrap();
     let site = with_later_origin(site);
     let (directory, head) = (Path::new(DIRECTORY), site.head());
-    site.disk.remove(&directory.join("MANIFEST")).unwrap();
+    // It stands for the manifest until the first checkpoint.
+    site.disk.remove(&directory.join("NEW")).unwrap();
     let disk: Arc<dyn Disk> = Arc::new(site.disk.copy());
     let options = Options {
         repair: Repair::Fill,
