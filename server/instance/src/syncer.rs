@@ -52,8 +52,8 @@ impl Waiter {
 #[derive(Debug)]
 pub struct Syncer {
     period: Duration,
-    committer: Waiter,
-    syncer: Waiter,
+    of_ring: Waiter,
+    of_files: Waiter,
     stop: AtomicBool,
     always: AtomicBool,
     never: AtomicBool,
@@ -63,8 +63,8 @@ impl Syncer {
     pub(crate) fn new(period: Duration) -> Self {
         Self {
             period,
-            committer: Waiter::default(),
-            syncer: Waiter::default(),
+            of_ring: Waiter::default(),
+            of_files: Waiter::default(),
             stop: AtomicBool::new(false),
             always: AtomicBool::new(false),
             never: AtomicBool::new(false),
@@ -90,7 +90,7 @@ impl Syncer {
         if is_awaited || self.syncs_always() || store.ring.has_held() {
             self.request();
         } else if store.opened().any(|it| self.has_step(it)) {
-            self.syncer.request();
+            self.of_files.request();
         }
     }
 
@@ -102,19 +102,19 @@ impl Syncer {
 
     /// Requests that everything that has been written becomes durable.
     pub fn request(&self) {
-        self.committer.request();
+        self.of_ring.request();
     }
 
     /// Ends both threads.
     pub fn stop(&self) {
         self.stop.store(true, Ordering::Release);
-        self.committer.request();
-        self.syncer.request();
+        self.of_ring.request();
+        self.of_files.request();
     }
 
     /// Returns when the oldest sync in progress began. That of a round over many logs begins with each of them.
     pub fn waiting_since(&self, store: &Store) -> Option<Instant> {
-        let rounds = [&self.committer, &self.syncer].map(|it| *it.busy_since.lock());
+        let rounds = [&self.of_ring, &self.of_files].map(|it| *it.busy_since.lock());
         let round = rounds.into_iter().flatten().min();
         let log = round.and_then(|begun| store.last_sync().max(Some(begun)));
         let ring = store.ring.writing_since();
@@ -130,13 +130,13 @@ impl Syncer {
     /// Runs the committer. `done` is called with the duration of each round.
     pub fn commit(&self, store: &Store, done: impl Fn(Duration)) {
         while !self.stop.load(Ordering::Acquire) {
-            if !self.committer.wait(self.period) && !self.syncs_always() && !store.ring.has_held() {
+            if !self.of_ring.wait(self.period) && !self.syncs_always() && !store.ring.has_held() {
                 continue;
             }
-            let ((), took) = self.committer.run(|| store.ring.commit());
+            let ((), took) = self.of_ring.run(|| store.ring.commit());
             done(took);
             if store.ring.wants_syncs() || store.opened().any(|it| self.has_step(it)) {
-                self.syncer.request();
+                self.of_files.request();
             }
         }
     }
@@ -146,7 +146,7 @@ impl Syncer {
         let mut ticked = Instant::now();
         let (mut skipped, mut written) = (0, 0);
         while !self.stop.load(Ordering::Acquire) {
-            self.syncer
+            self.of_files
                 .wait(self.period.saturating_sub(ticked.elapsed()));
             let mut are_all_due = store.ring.take_wanted_syncs();
             let mut are_new_due = false;
@@ -169,7 +169,7 @@ impl Syncer {
                     // It keeps its file open until then.
                     || it.log.has_ended()
             };
-            let (has_synced, took) = self.syncer.run(|| store.sync_logs(is_due));
+            let (has_synced, took) = self.of_files.run(|| store.sync_logs(is_due));
             if has_synced {
                 done(took);
             }

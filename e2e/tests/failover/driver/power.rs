@@ -51,7 +51,7 @@ fn random_power_cuts_lose_nothing() {
 #[ignore = "needs a mount namespace"]
 fn a_default_quorum_loses_nothing_in_power_cuts() {
     with_own_mounts(|story| {
-        play_on(story, SEEDS[0], Kind::Quorum, json!({}), &ROUNDS[..2]).unwrap()
+        play_on(story, SEEDS[0], Kind::Quorum, json!({}), &ROUNDS[..2]).unwrap();
     });
 }
 

@@ -78,14 +78,7 @@ impl Message<'_> {
                 database,
                 first,
                 origins,
-            } => {
-                start(out, kind::ORIGINS, *database);
-                put_varint(out, u64::from(*first));
-                put_varint(out, origins.len() as u64);
-                for origin in origins {
-                    origin.encode(out);
-                }
-            }
+            } => put_announcement(*database, *first, origins, out),
             Self::Records {
                 database,
                 lsn,
@@ -376,6 +369,15 @@ impl Message<'_> {
         } else {
             Err(reader.error("end of message").into())
         }
+    }
+}
+
+fn put_announcement(database: StoredDatabase, first: u32, origins: &[Origin], out: &mut Vec<u8>) {
+    start(out, kind::ORIGINS, database);
+    put_varint(out, u64::from(first));
+    put_varint(out, origins.len() as u64);
+    for origin in origins {
+        origin.encode(out);
     }
 }
 

@@ -9,7 +9,7 @@ use tandem_store::Lsn;
 /// # Invariants
 ///
 /// - `bytes` is the total size of the batches in `sent`, whose LSNs are strictly increasing.
-/// - A batch is sent only while the window is open, so `bytes` exceeds `bytes_max` by less than one batch.
+/// - A batch begins only while the window is open, so `bytes` exceeds `bytes_max` by less than one batch.
 /// - An ack releases only batches that were sent, whatever LSN it names.
 #[derive(Debug, Clone)]
 pub struct Window {
@@ -40,6 +40,11 @@ impl Window {
             self.is_open(),
             "a batch must not be sent into a full window"
         );
+        self.sent_rest(lsn, bytes);
+    }
+
+    /// Notes the last record of a batch, which has waited for the other parts of its joint write.
+    pub fn sent_rest(&mut self, lsn: Lsn, bytes: u64) {
         debug_assert!(
             self.sent.back().is_none_or(|(last, _)| *last < lsn),
             "batches must be sent in log order"

@@ -420,7 +420,7 @@ fn copy_between(
     })?;
     let mut parts = [(&mut into, &copy), (&mut source, &removal)];
     Locked::commit_jointly(&mut parts, |number, receipt| {
-        note(number, receipt, session, turn)
+        note(number, receipt, session, turn);
     })?;
     if !copy.is_empty() {
         let events = transfer(request, session.database, target, kinds);

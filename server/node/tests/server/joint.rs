@@ -34,7 +34,7 @@ fn total(client: &mut Client) -> i64 {
     let seen = (0..2 * ACCOUNTS + 2)
         .map(|_| client.next_line())
         .last()
-        .unwrap();
+        .expect("there are replies");
     assert!(seen.starts_with("[OK"), "{seen}");
     let words = seen.trim_matches(['[', ']']).split(' ');
     words.filter_map(|it| it.parse::<i64>().ok()).sum()
@@ -97,7 +97,7 @@ fn a_replica_of_a_replica_shows_no_half_while_it_catches_up() {
     let (wanted, held) = (records(&ends(&primary)), ends(&last));
     cut_links(&last, "0");
     watch(&last, || {
-        until("it has caught up", || records(&held) >= wanted)
+        until("it has caught up", || records(&held) >= wanted);
     });
     converged(&primary, &last);
 }

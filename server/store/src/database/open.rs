@@ -318,6 +318,21 @@ fn remove_damaged_segments(disk: &dyn Disk, directory: &Path) {
     }
 }
 
+/// The trees of a directory with their numbers.
+type Trees = Vec<(u64, PathBuf)>;
+
+/// Returns whether a directory is empty, its sync point, and its trees.
+fn survey(
+    disk: &dyn Disk,
+    directory: &Path,
+    engine: &Engine,
+) -> Result<(bool, SyncPoint, Trees), StoreError> {
+    let files = (disk.list(directory)).map_err(StoreError::io("list a database"))?;
+    let point = SyncPoint::load(disk, directory).map_err(StoreError::io("read the sync point"))?;
+    let trees = (engine.list(disk, directory)).map_err(StoreError::io("list trees"))?;
+    Ok((files.is_empty(), point, tree_numbers(trees)))
+}
+
 impl Database {
     /// Opens or creates database `number` in `directory`.
     pub fn open(
@@ -368,14 +383,7 @@ impl Database {
         options: Options,
         damage: Option<String>,
     ) -> Result<(Arc<Self>, OpenReport), StoreError> {
-        let listed = disk.list(directory);
-        let is_new = listed
-            .map_err(StoreError::io("list a database"))?
-            .is_empty();
-        let point =
-            SyncPoint::load(&**disk, directory).map_err(StoreError::io("read the sync point"))?;
-        let listed = engine.list(&**disk, directory);
-        let trees = tree_numbers(listed.map_err(StoreError::io("list trees"))?);
+        let (is_new, point, trees) = survey(&**disk, directory, engine)?;
         let known = (&point, damage, options.repair);
         let start = begin(&**disk, directory, engine, &trees, known)?;
         let (manifest, tree, damage) = (start.manifest, start.tree, start.damage);

@@ -435,15 +435,13 @@ impl Log {
             );
             prepared = self.disk.open(&path).ok();
         }
+        if prepared.is_none() && self.synced() == Lsn::ZERO {
+            let mut above = Self::directories_above(&self.directory);
+            above.try_for_each(|it| self.disk.sync_directory(it))?;
+        }
         let file = match prepared {
             Some(file) => file,
-            None => {
-                if self.synced() == Lsn::ZERO {
-                    let mut above = Self::directories_above(&self.directory);
-                    above.try_for_each(|it| self.disk.sync_directory(it))?;
-                }
-                self.disk.create(&path)?
-            }
+            None => self.disk.create(&path)?,
         };
         *self.open.lock() = (info.number, Arc::clone(&file));
         let replaced = self.segments.lock().insert(info.number, info.clone());

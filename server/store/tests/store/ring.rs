@@ -40,7 +40,7 @@ impl Site {
             options,
             note,
         )
-        .unwrap();
+        .expect("the store opens");
         store.begin_origin(Origin {
             server_id: ServerId(1),
             epoch: Epoch(life),
@@ -86,10 +86,10 @@ impl Site {
         self.store
             .get(StoredDatabase(number))
             .is_some_and(|database| {
-                let locked = database.lock_one(key.as_bytes(), 1).unwrap();
+                let locked = database.lock_one(key.as_bytes(), 1).expect("locks");
                 locked
                     .read(|view| view.object(key.as_bytes()).is_some())
-                    .unwrap()
+                    .expect("reads")
             })
     }
 

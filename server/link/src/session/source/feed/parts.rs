@@ -85,6 +85,8 @@ pub(in crate::session::source) fn send_joint(
         }
         .encode(out);
         feed.passed_lsn = lsn;
-        receiver.progress(database, |it| it.window.sent(lsn, part.record.len() as u64));
+        receiver.progress(database, |it| {
+            it.window.sent_rest(lsn, part.record.len() as u64);
+        });
     }
 }
