@@ -2,14 +2,16 @@
 # The step `figures` of `.ci/run`, which measures the tables of docs/reference/performance.md. It judges no result.
 
 # One function `measure_NAME` for each section of the page, in its order.
-TABLES=(quorum throughput commands applications documents latency memory replication strings collections overwrites
-    transfers outages distance operator)
+TABLES=(durable quorum throughput commands applications documents latency memory replication strings collections
+    overwrites transfers outages distance operator)
 TABLE_LIMIT_SECONDS=1800
 
 bench() {
     timeout $TABLE_LIMIT_SECONDS "$CARGO_TARGET_DIR/release/bench" --tandem "$TANDEM_BINARY" \
         --redis "$TANDEM_REDIS8_SERVER" --bullmq "$WORK" "$@"
 }
+
+measure_durable() { bench --keys 100000 --rounds 5 durable; }
 
 measure_quorum() { bench --quick --keys 100000 --rounds 5 quorum; }
 

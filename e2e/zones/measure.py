@@ -51,7 +51,8 @@ class Group:
     """Three voters."""
 
     def __init__(self, command: list[str], directory: str) -> None:
-        self.command = [*command, "--sync-voters", " ".join(f"127.0.0.1:{port}" for port in PORTS)]
+        voters = " ".join(f"127.0.0.1:{port}" for port in PORTS)
+        self.command = [*command, "--appendfsync", "everysec", "--sync-voters", voters]
         self.directory = Path(directory)
         self.servers: dict[int, subprocess.Popen[bytes]] = {}
 
