@@ -72,13 +72,13 @@ fn assert_found(sabotage: Sabotage, class: &str, known: &Expect) {
 
 #[test]
 fn without_the_rw_port_clients_stay_split_and_planned_moves_duplicate_ids() {
-    assert_found(Sabotage::NoRwPort, "two writers", &expect!["5"]);
-    assert_found(Sabotage::NoRwPort, "duplicate id", &expect!["162"]);
+    assert_found(Sabotage::NoRwPort, "two writers", &expect!["16"]);
+    assert_found(Sabotage::NoRwPort, "duplicate id", &expect!["104"]);
 }
 
 #[test]
 fn without_doubt_an_old_request_undoes_an_acknowledged_write() {
-    assert_found(Sabotage::NoDoubt, "undone write", &expect!["89"]);
+    assert_found(Sabotage::NoDoubt, "undone write", &expect!["13"]);
 }
 
 #[test]
@@ -86,19 +86,19 @@ fn a_sweep_that_ignores_unclosed_origins_brings_keys_back_and_loses_extensions()
     let _without = without(Rule::Unclosed);
     // Only a write that does not repeat the deadline, as in release 0.1.0, can bring a key back.
     let _without_repeats = without(Rule::RepeatedDeadline);
-    assert_found(Sabotage::None, "expired key returns", &expect!["33"]);
+    assert_found(Sabotage::None, "expired key returns", &expect!["100"]);
     assert_found(Sabotage::None, "extended TTL lost", &expect!["140"]);
 }
 
 #[test]
 fn each_fault_of_the_shell_is_found() {
     for (sabotage, known) in [
-        (Sabotage::AnswerBeforeWritten, expect!["686"]),
-        (Sabotage::AnswerBeforeDurable, expect!["26"]),
+        (Sabotage::AnswerBeforeWritten, expect!["297"]),
+        (Sabotage::AnswerBeforeDurable, expect!["37"]),
         (Sabotage::SyncThatLies, expect!["2"]),
-        (Sabotage::SameOrigin, expect!["48"]),
-        (Sabotage::ViewOutlivesRun, expect!["20"]),
-        (Sabotage::BlindView, expect!["13"]),
+        (Sabotage::SameOrigin, expect!["10"]),
+        (Sabotage::ViewOutlivesRun, expect!["214"]),
+        (Sabotage::BlindView, expect!["21"]),
         (Sabotage::AlwaysPartial, expect!["2"]),
         (Sabotage::LostRecords, expect!["2"]),
     ] {
@@ -110,8 +110,8 @@ fn each_fault_of_the_shell_is_found() {
 fn each_of_these_rules_is_needed() {
     for (rule, known) in [
         (Rule::Idempotence, expect!["10"]),
-        (Rule::Contexts, expect!["142"]),
-        (Rule::Watermarks, expect!["408"]),
+        (Rule::Contexts, expect!["56"]),
+        (Rule::Watermarks, expect!["300"]),
     ] {
         println!("without {rule:?}");
         let _without = without(rule);
@@ -150,7 +150,7 @@ fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
 
 #[test]
 fn a_quorum_without_leases_serves_stale_reads() {
-    assert_needed(tandem_link::Rule::Lease, "stale reply", &expect!["8427"]);
+    assert_needed(tandem_link::Rule::Lease, "stale reply", &expect!["83"]);
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn a_quorum_that_promotes_without_ballots_loses_what_it_has_shown() {
     assert_needed(
         tandem_link::Rule::Seal,
         "shown record lost",
-        &expect!["8935"],
+        &expect!["8447"],
     );
 }
 
@@ -167,7 +167,7 @@ fn a_quorum_that_merges_tails_has_concurrent_records() {
     assert_needed(
         tandem_link::Rule::Discard,
         "concurrent records",
-        &expect!["2963"],
+        &expect!["11891"],
     );
 }
 
@@ -184,12 +184,12 @@ fn a_leader_that_resigns_at_once_leaves_writes_in_doubt() {
 fn each_rule_of_a_move_is_needed() {
     use tandem_link::Rule::{Agree, Closed, Complete, FirstMap, Intent, Leave};
     for (rule, class, known) in [
-        (Leave, "shown record lost", expect!["1000000055"]),
-        (Agree, "two shards", expect!["1000000000"]),
-        (Closed, "two shards", expect!["1000000006"]),
-        (Complete, "shown record lost", expect!["1000000983"]),
-        (FirstMap, "no convergence", expect!["1000000120"]),
-        (Intent, "two shards", expect!["1000000016"]),
+        (Leave, "shown record lost", expect!["1000000039"]),
+        (Agree, "two shards", expect!["1000000005"]),
+        (Closed, "two shards", expect!["1000000005"]),
+        (Complete, "shown record lost", expect!["1000000064"]),
+        (FirstMap, "no convergence", expect!["1000000040"]),
+        (Intent, "two shards", expect!["1000000224"]),
     ] {
         let seeds = (FIRST_SHARDED..).take(SHARDED_SEEDS);
         assert_fails(Sabotage::Without(rule), seeds, &known, |found| {
@@ -224,7 +224,7 @@ fn each_rule_of_elections_is_needed() {
             StandAgain,
             "failed transfer",
             "overdue",
-            expect!["3013000001"],
+            expect!["3013000003"],
         ),
         (Majority, "two halves", "two leaders", expect!["3014000000"]),
         (Restored, "restored voter", LOST, expect!["3015000000"]),
@@ -257,7 +257,7 @@ fn each_rule_of_elections_is_needed() {
             Restamp,
             "two leaders change the voters",
             LOST,
-            expect!["3022000005"],
+            expect!["3022000002"],
         ),
     ] {
         let seeds = (first_seed(scenario)..).take(SCRIPTED_SEEDS);
