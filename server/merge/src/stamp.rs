@@ -45,14 +45,20 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// Issues the next stamp.
+    /// Returns the stamp that would be issued at this time.
     #[inline]
-    pub fn tick(&mut self, now: Stamp) -> Stamp {
-        self.last = if self.last > now.saturating_add(stamp_of_ms(LEAD_MAX_MS)) {
+    pub fn next(self, now: Stamp) -> Stamp {
+        if self.last > now.saturating_add(stamp_of_ms(LEAD_MAX_MS)) {
             now
         } else {
             now.max(self.last + 1)
-        };
+        }
+    }
+
+    /// Issues the next stamp.
+    #[inline]
+    pub fn tick(&mut self, now: Stamp) -> Stamp {
+        self.last = self.next(now);
         self.last
     }
 }

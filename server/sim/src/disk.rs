@@ -15,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use tandem_store::disk::{Disk, DiskFile};
+use tandem_store::disk::{Disk, DiskFile, Space};
 
 /// The unit that a crash keeps or loses.
 const SECTOR_BYTES: usize = 512;
@@ -53,6 +53,8 @@ struct State {
     unnamed: Vec<PathBuf>,
     /// Limit on the total size of all files.
     capacity_bytes: Option<usize>,
+    /// The free space that is reported.
+    reported_free: Option<u64>,
     /// No new file can be opened.
     lacks_descriptors: bool,
     failing_syncs: u32,
@@ -144,6 +146,11 @@ impl SimDisk {
     /// Limits the total size of all files; `None` removes the limit.
     pub fn set_capacity(&self, bytes: Option<usize>) {
         self.state().capacity_bytes = bytes;
+    }
+
+    /// Reports this much free space from now on, whatever is written.
+    pub fn report_free(&self, bytes: u64) {
+        self.state().reported_free = Some(bytes);
     }
 
     /// Returns the total size of all files.
@@ -471,6 +478,14 @@ impl Disk for SimDisk {
             .unnamed
             .retain(|path| path.parent() != Some(directory));
         Ok(())
+    }
+
+    fn space(&self, _directory: &Path) -> io::Result<Space> {
+        let reported = self.state().reported_free;
+        Ok(Space {
+            free_bytes: reported.unwrap_or(Space::UNBOUNDED.free_bytes),
+            ..Space::UNBOUNDED
+        })
     }
 
     fn create_dir(&self, _path: &Path) -> io::Result<()> {

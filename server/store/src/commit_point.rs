@@ -7,8 +7,6 @@ use tandem_merge::{Effect, EffectReader};
 
 /// Number of slots among which the keys are divided. A read also waits for a write to another key of its slot.
 const SLOTS: usize = 2_048;
-/// Number of effects above which a record counts as a write to all keys. Decoding them holds up other writers.
-const EFFECTS_MAX: usize = 256;
 
 fn slot_of(key: &[u8]) -> usize {
     crc32c::crc32c(key) as usize % SLOTS
@@ -63,16 +61,17 @@ impl CommitPoint {
         let new = || (0..SLOTS).map(|_| AtomicLsn::default()).collect();
         let slots = self.last_by_slot.get_or_init(new);
         let mut reader = EffectReader::new(effects);
-        for _ in 0..EFFECTS_MAX {
-            let Some(effect) = reader.next_effect().ok()? else {
-                return Some(());
-            };
-            slots[slot_of(effect.key()?)].store(lsn, Ordering::Release);
+        let mut is_noted = false;
+        while let Some(effect) = reader.next_effect().ok()? {
+            if !is_noted {
+                slots[slot_of(effect.key()?)].store(lsn, Ordering::Release);
+            }
             if let Effect::Copy { source, .. } = effect {
                 slots[slot_of(source)].store(lsn, Ordering::Release);
             }
+            is_noted = reader.has_more_on_key();
         }
-        None
+        Some(())
     }
 
     /// Returns an LSN that covers every record whose effects a reader of this key may have seen.

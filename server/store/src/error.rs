@@ -93,6 +93,12 @@ pub enum StoreError {
         .0.display()
     )]
     OnlyTables(std::path::PathBuf),
+    /// A start cannot copy the ring into the logs.
+    #[error(
+        "failed to copy the files `RING.*` into the logs; if the volume is full, enlarge it, or remove other \
+         programs' files. Do not remove those files: they have the last acknowledged writes"
+    )]
+    Ring(#[source] std::io::Error),
     /// A full resync was refused or could not continue.
     #[error(transparent)]
     Resync(#[from] ResyncError),
@@ -205,7 +211,7 @@ impl StoreError {
         match self {
             Self::Tree(error) => error.is_out_of_space(),
             Self::Log(error) => matches!(error, LogError::Full),
-            Self::Io { source, .. } => crate::log::is_out_of_space(source),
+            Self::Io { source, .. } | Self::Ring(source) => crate::log::is_out_of_space(source),
             _ => false,
         }
     }

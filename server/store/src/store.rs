@@ -53,6 +53,8 @@ pub struct Store {
     /// Whether the databases have a commit point. Changes under `opening`.
     tracks_commits: AtomicBool,
     numberings: Arc<Numberings>,
+    /// Whether recovery has skipped damage in a log. It leaves no hole if no later record could be read.
+    pub has_skipped_damage: bool,
 }
 
 impl std::fmt::Debug for Store {
@@ -76,7 +78,7 @@ impl Store {
     ) -> Result<Self, StoreError> {
         let databases = (0..count).map(|_| OnceLock::new()).collect();
         let opening = Mutex::new(None);
-        let store = Self {
+        let mut store = Self {
             root: root.to_path_buf(),
             ring: Arc::new(Ring::new(&disk, root, options.sync_threads)),
             disk,
@@ -91,11 +93,12 @@ impl Store {
             observer: OnceLock::new(),
             tracks_commits: AtomicBool::new(false),
             numberings: Arc::default(),
+            has_skipped_damage: false,
         };
         let leftovers =
             Leftovers::read(&*store.disk, root).map_err(StoreError::io("read the ring"))?;
         let restored = store.restore(&leftovers);
-        let restored = restored.map_err(StoreError::io("copy the ring into the logs"))?;
+        let restored = restored.map_err(StoreError::Ring)?;
         for number in StoredDatabase::all(count).chain([SYSTEM]) {
             let directory = store.directory(number);
             let there = store
@@ -112,6 +115,7 @@ impl Store {
                 Err(error) if error.is_out_of_space() && is_unused() => continue,
                 opened => opened?,
             };
+            store.has_skipped_damage |= !what.corruptions.is_empty();
             report(number, what);
             // No entry has been set yet.
             if let Some(entry) = store.entry(number) {

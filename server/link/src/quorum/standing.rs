@@ -31,7 +31,8 @@ pub struct VoterState {
     /// are then from Async mode: a later leader may lack them, and has to merge them.
     #[serde(default)]
     pub(super) is_founding: bool,
-    /// Whether a restart of the machine, or a return to a copy of the files, may have lost records that the instance has acknowledged.
+    /// Whether a restart of the machine, damage, or a return to a copy of the files may have lost records that the
+    /// instance has acknowledged.
     pub is_doubtful: bool,
     /// Boot id of the machine, while acknowledged records may be only in its page cache.
     pub(super) unsynced_boot: Option<String>,

@@ -139,6 +139,7 @@ impl Quorum {
         {
             standing.is_doubtful = true;
         }
+        standing.is_doubtful |= standing.is_member && store.has_skipped_damage;
         store.track_commits(standing.is_member);
         // The previous process may have granted a lease just before it ended.
         let mut granted = Grant::default();

@@ -118,3 +118,21 @@ fn a_replica_does_not_acknowledge_a_transaction_that_a_crash_would_lose() {
     gate.open(None);
     client.expect(&[("WAIT 1 0", "1")]);
 }
+
+#[test]
+fn a_flush_of_all_databases_leaves_a_transaction_whole() {
+    let primary = Site::start(&["--io-threads", "2"]);
+    let replica = primary.start_replica(&[]);
+    let (mut payer, mut flusher) = (primary.client(), primary.client());
+    pay(&mut payer, 10);
+    converged(&primary, &replica);
+    watch(&replica, || {
+        std::thread::scope(|scope| {
+            let paying = scope.spawn(|| pay(&mut payer, 500));
+            while !paying.is_finished() {
+                flusher.ok(&["FLUSHALL"]);
+                assert_eq!(total(&mut flusher), 0);
+            }
+        });
+    });
+}

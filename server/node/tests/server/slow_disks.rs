@@ -75,6 +75,10 @@ fn a_read_waits_only_for_writes_to_its_own_keys() {
     writer.ok(&["MSET", "quiet", "1", "busy", "1"]);
     gate.hold_logs("/log/");
     let database = primary.database(StoredDatabase(0));
+    let members = (0..1_000).map(|it| it.to_string()).collect::<Vec<_>>();
+    other.ask_line(&format!("SADD wide {}", members.join(" ")));
+    until("the set is there", || !database.is_key_committed(b"wide"));
+    let mut other = primary.client();
     writer.ask(&["INCR", "busy"]);
     until("the write has run", || !database.is_key_committed(b"busy"));
     assert_keeps_reading(&primary, "quiet", "1");
@@ -100,6 +104,23 @@ fn a_read_waits_for_a_write_that_does_not_name_its_key_first() {
         gate.open(None);
         assert_eq!(reader.next_line(), "nil", "{write}");
     }
+}
+
+#[test]
+fn a_flush_after_a_joint_write_stops_no_lease() {
+    let gate = Gate::default();
+    let machines = [Machine::default(), gate.machine(), gate.machine()];
+    let [primary, second, _third] = group_on(&[], &machines);
+    let mut writer = primary.client();
+    writer.ok(&["SET", "quiet", "1"]);
+    writer.expect(&[("SELECT 1", "OK"), ("SET k v", "OK")]);
+    gate.hold_logs("/log/");
+    writer.send(b"MOVE k 2\r\nFLUSHDB\r\n");
+    let source = second.database(StoredDatabase(1));
+    until("the replica holds its log", || source.log.is_held());
+    assert_keeps_reading(&primary, "quiet", "1");
+    gate.open(None);
+    assert_eq!([writer.next_line(), writer.next_line()], ["1", "OK"]);
 }
 
 #[test]

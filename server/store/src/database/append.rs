@@ -55,9 +55,12 @@ impl Database {
         matches!(self.place(), Place::Leaving { .. })
     }
 
-    /// Fails unless a record of this size fits on the volume.
-    #[cold]
-    fn check_room(&self, bytes: usize) -> Result<(), LogError> {
+    /// Fails unless this many bytes fit on the volume.
+    #[inline]
+    pub(super) fn check_room(&self, bytes: usize) -> Result<(), LogError> {
+        if bytes <= UNCHECKED_BYTES_MAX {
+            return Ok(());
+        }
         match self.disk.space(&self.directory) {
             Ok(space) if space.free_bytes < bytes as u64 => Err(LogError::Full),
             _ => Ok(()),
@@ -71,10 +74,7 @@ impl Database {
         if bytes > RECORD_BYTES_MAX {
             return Err(StoreError::TooLarge { bytes });
         }
-        if bytes > UNCHECKED_BYTES_MAX {
-            self.check_room(bytes)?;
-        }
-        Ok(())
+        Ok(self.check_room(bytes)?)
     }
 
     /// Appends a local record. The caller holds the locks of all stripes it touches.

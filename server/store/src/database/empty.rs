@@ -85,13 +85,19 @@ impl Locked<'_> {
     /// Removes all keys with one record. The whole database must be locked, and its
     /// [contributors](Self::load_contributors) loaded.
     pub fn flush(&mut self) -> Result<Option<Receipt>, StoreError> {
+        let effects = self.draft_flush()?;
+        self.commit(&effects)
+    }
+
+    /// Returns the effects of that record.
+    pub fn draft_flush(&self) -> Result<EffectWriter, StoreError> {
         let mut effects = EffectWriter::default();
         self.read(|view| {
             let mut draft = view.draft();
             draft.flush(view.contributors());
             draft.finish(&mut effects);
         })?;
-        self.commit(&effects)
+        Ok(effects)
     }
 
     /// Removes these keys with one record, including expired content.

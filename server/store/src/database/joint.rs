@@ -65,12 +65,21 @@ impl Locked<'_> {
             return Ok(());
         };
         let databases: Vec<_> = joined.iter().map(|(locked, _)| locked.database).collect();
+        // A restore of a moment takes or leaves a record by its stamp.
+        let next = |(it, _): &(&mut Self, _)| it.database.commit().clock.next(it.now);
+        let now = joined.iter().map(next).fold(first.now, Stamp::max);
+        for (locked, _) in &mut joined {
+            locked.now = now;
+        }
         let check = || {
+            // The ring takes all parts, and then the logs do.
+            let bytes: usize = joined.iter().map(|(_, it)| it.bytes().len()).sum();
+            databases[0].check_room(2 * bytes)?;
             joined
                 .iter()
                 .try_for_each(|(it, effects)| it.check(effects))
         };
-        let appended = append_jointly(&databases, first.now, check, |at, joint| {
+        let appended = append_jointly(&databases, now, check, |at, joint| {
             let (locked, effects) = &joined[at];
             let extras = Extras {
                 joint: Some(joint),

@@ -20,7 +20,7 @@ impl Database {
         let synced = SyncPoint::load(disk, directory)?.lsn;
         let pieces = pieces.iter().filter(|it| it.end() > synced);
         let pieces: Vec<_> = pieces.copied().collect();
-        let is_first = pieces.first().is_some_and(|it| it.start == Lsn::ZERO);
+        let is_first = pieces.first().is_some_and(|it| it.position.segment == 1);
         if is_first && disk.read(&Manifest::path(directory))?.is_none() {
             // The power loss may have taken the whole directory.
             mark_new(disk, directory)?;

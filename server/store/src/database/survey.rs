@@ -61,6 +61,13 @@ impl Survey {
     /// Surveys the database for a received flush; `None` if that is not possible or not needed.
     pub(super) fn for_record(database: &Database, header: &RecordHeader) -> Option<Self> {
         let context = database.commit().history.context_if_next(header)?;
+        // Reading a held log waits for a sync, and a flush that has observed everything needs no keys.
+        if database.log.is_held()
+            && !database.cells.remembers()
+            && database.commit().history.vv.within(&context)
+        {
+            return None;
+        }
         let mut survey = Self::begin(database, Some(context))?;
         if survey.has_dead {
             let found = survey.find_counters(database, |object| Some(object.has_dead()));

@@ -78,7 +78,7 @@ impl<'b> Piece<'b> {
     }
 }
 
-/// Opens a segment, or creates it if it begins here and is the next one. Any other was purged or lost.
+/// Opens a segment, or creates it if it is the next one. Any other was purged or lost.
 fn open_segment(
     disk: &dyn Disk,
     directory: &Path,
@@ -89,7 +89,7 @@ fn open_segment(
         return disk.open(&path).map(Some);
     }
     let newest = listed.iter().filter_map(|it| number_of(it)).max();
-    if position.offset > 0 || position.segment != newest.unwrap_or(0) + 1 {
+    if position.segment != newest.unwrap_or(0) + 1 {
         return Ok(None);
     }
     disk.create_dir(directory)?;

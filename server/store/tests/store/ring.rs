@@ -224,12 +224,56 @@ fn damage_in_the_ring_is_not_taken_for_a_torn_tail() {
         site.set(&[0], key, 10).unwrap();
         site.store.make_durable().unwrap();
     }
-    site.disk.flip(Path::new("data/RING.0"), 4096 + 30, 1);
+    site.disk.flip(Path::new("data/RING.0"), 2 * 4096 + 30, 1);
     drop(site.store);
     site.disk.crash(Crash::Power, &mut |_| 0);
     let site = Site::open(site.disk, site.engine, 2);
     assert!(site.has(0, "first") && !site.has(0, "second"));
     assert!(!site.reports[0].corruptions.is_empty());
+    assert!(site.store.has_skipped_damage);
+}
+
+#[test]
+fn no_damaged_byte_at_the_start_of_the_ring_loses_writes_in_silence() {
+    for offset in (0..24).chain(4096..4096 + 24) {
+        let site = Site::new();
+        for key in ["first", "second", "third"] {
+            site.set(&[0], key, 10).unwrap();
+            site.store.make_durable().unwrap();
+        }
+        site.disk.flip(Path::new("data/RING.0"), offset, 1);
+        drop(site.store);
+        site.disk.crash(Crash::Power, &mut |_| 0);
+        let site = Site::open(site.disk, site.engine, 2);
+        let is_whole = site.has(0, "first") && site.has(0, "third");
+        assert!(is_whole || site.store.has_skipped_damage, "byte {offset}");
+    }
+}
+
+#[test]
+fn a_joint_write_needs_room_for_the_ring_and_for_the_logs() {
+    let site = Site::new();
+    site.disk.report_free(3 << 20);
+    let refused = site.set(&[0, 1], "large", 1 << 20).unwrap_err();
+    assert!(refused.is_out_of_space());
+    site.set(&[0, 1], "smaller", 600 << 10).unwrap();
+    site.store.make_durable().unwrap();
+    let site = site.crash(Crash::Process, &mut Random::new(1));
+    assert!(site.has(1, "smaller") && !site.has(1, "large"));
+}
+
+#[test]
+fn the_parts_of_a_joint_write_have_one_stamp() {
+    let site = Site::new();
+    for numbers in [&[1][..], &[1], &[0, 1]] {
+        site.set(numbers, "key", 10).unwrap();
+    }
+    let created = |number| {
+        let database = site.store.get(StoredDatabase(number)).unwrap();
+        let locked = database.lock_one(b"key", 1).unwrap();
+        locked.read(|view| view.object(b"key").unwrap().created_at())
+    };
+    assert_eq!(created(0).unwrap(), created(1).unwrap());
 }
 
 #[test]

@@ -16,7 +16,7 @@ use tandem_instance::base::writes::Write;
 use tandem_proto::StoredDatabase;
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_store::hash::{SLICES, STRIPES};
-use tandem_store::{Database, Receipt, StoreError};
+use tandem_store::{Database, Locked, Receipt, StoreError};
 use tokio::task::block_in_place;
 
 /// Interval at which a flush checks whether a pause of writes has ended.
@@ -32,7 +32,7 @@ pub(super) fn run(
 ) -> Result<Flow, StoreError> {
     let server = context.server;
     let databases = numbers.iter().map(|number| database(server, *number));
-    let databases: Vec<&Arc<Database>> = databases.collect::<Result<_, _>>()?;
+    let mut databases: Vec<&Arc<Database>> = databases.collect::<Result<_, _>>()?;
     databases.iter().try_for_each(|one| one.check_open())?;
     if databases.iter().any(|one| one.is_slow_to_flush()) {
         run_in_background(
@@ -42,16 +42,39 @@ pub(super) fn run(
         );
         return Ok(Flow::AwaitReply);
     }
-    for database in databases {
-        let mut locked = database.lock_all(context.turn.now);
-        locked.load_contributors()?;
-        if let Some(receipt) = locked.flush()? {
-            note(database.number, &receipt, context.session, context.turn);
+    if server.instance.shards.is_enabled() {
+        // Other shards empty their partitions at other moments anyway.
+        for database in databases {
+            empty_jointly(context, &[database])?;
         }
-        serve_waiting(server, database, locked, context.turn);
+    } else {
+        databases.sort_by_key(|it| it.number);
+        empty_jointly(context, &databases)?;
     }
     reply.ok();
     Ok(Flow::Next)
+}
+
+/// Empties databases with one joint write. They are in order of their numbers.
+fn empty_jointly(
+    context: &mut Context<'_>,
+    databases: &[&Arc<Database>],
+) -> Result<(), StoreError> {
+    let mut drafted = Vec::new();
+    for database in databases {
+        let mut locked = database.lock_all(context.turn.now);
+        locked.load_contributors()?;
+        let effects = locked.draft_flush()?;
+        drafted.push((locked, effects));
+    }
+    let mut parts: Vec<_> = drafted.iter_mut().map(|(it, all)| (it, &*all)).collect();
+    Locked::commit_jointly(&mut parts, |number, receipt| {
+        note(number, receipt, context.session, context.turn);
+    })?;
+    for (database, (locked, _)) in databases.iter().zip(drafted).rev() {
+        serve_waiting(context.server, database, locked, context.turn);
+    }
+    Ok(())
 }
 
 /// Starts the flush in the background. The reply arrives through the inbox of the client's worker.

@@ -5,7 +5,8 @@
 //! ```
 //!
 //! The checksum covers all but the zeros. No two entries share a page, so a torn write cannot damage an earlier one.
-//! The id of a lap is random, so neither older entries nor the data in them can pass for its own.
+//! The id of a lap is random, so neither older entries nor the data in them can pass for its own. A lap begins with an
+//! empty entry, so that its id is in two pages that never hold data.
 
 use crate::disk::{Disk, DiskFile};
 use crate::log::timing::Timing;
@@ -39,9 +40,10 @@ pub(super) fn paths_in(directory: &Path) -> [PathBuf; 2] {
 /// Iterates over the pieces of each intact entry of the last lap in a file.
 pub(super) fn entries(file: &[u8]) -> impl Iterator<Item = &[u8]> {
     let id_at = |at: usize| file.get(at + CRC_BYTES..)?.first_chunk::<8>();
+    let ids = [0, PAGE_BYTES].map(|at| id_at(at).filter(|id| **id != [0; 8]));
     let starts = (0..file.len()).step_by(PAGE_BYTES);
     starts
-        .filter(move |at| id_at(*at) == id_at(0))
+        .filter(move |at| ids.contains(&id_at(*at)))
         .filter_map(|at| {
             let (crc, rest) = file[at..].split_first_chunk::<CRC_BYTES>()?;
             let mut reader = Reader::new(rest.get(size_of::<u64>()..)?);
@@ -66,6 +68,8 @@ pub(super) struct Lap {
     path: PathBuf,
     file: Option<Arc<dyn DiskFile>>,
     file_bytes: u64,
+    /// Whether a joint write has made the file much larger than it may stay.
+    is_oversized: bool,
     id: u64,
     /// Offset of the next entry.
     offset: u64,
@@ -80,6 +84,7 @@ impl Lap {
             path,
             file: None,
             file_bytes: 0,
+            is_oversized: false,
             id: 0,
             offset: 0,
             needed_by: BTreeMap::new(),
@@ -104,17 +109,18 @@ impl Lap {
         self.id = RandomState::new().hash_one(self.id);
         self.offset = 0;
         if let Some(file) = &self.file
-            && self.file_bytes > FILE_BYTES_MAX
+            && self.is_oversized
         {
             file.truncate(0)?;
-            self.file_bytes = 0;
+            (self.file_bytes, self.is_oversized) = (0, false);
         }
         Ok(())
     }
 
     /// Returns the space for an entry of this size; `None` if the file may not grow by that much.
     pub(super) fn room_for(&self, bytes: usize) -> Option<Room> {
-        let end = self.offset + bytes.next_multiple_of(PAGE_BYTES) as u64;
+        let start = self.offset.max(PAGE_BYTES as u64);
+        let end = start + bytes.next_multiple_of(PAGE_BYTES) as u64;
         if end <= self.file_bytes {
             return Some(Room::Exact);
         }
@@ -132,11 +138,12 @@ impl Lap {
         room: Room,
         timing: &Timing,
     ) -> io::Result<()> {
-        let length = (entry.len() - HEAD_BYTES) as u64;
-        let fields = [self.id, length].map(u64::to_le_bytes);
-        entry[CRC_BYTES..HEAD_BYTES].copy_from_slice(fields.as_flattened());
-        let crc = crc32c::crc32c(&entry[CRC_BYTES..]);
-        entry[..CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
+        self.fill_in_head(entry);
+        if self.offset == 0 {
+            let mut first = [0; PAGE_BYTES];
+            self.fill_in_head(&mut first[..HEAD_BYTES]);
+            entry.splice(..0, first);
+        }
         let bytes = entry.len().next_multiple_of(PAGE_BYTES);
         match room {
             Room::Exact => entry.resize(bytes, 0),
@@ -146,11 +153,22 @@ impl Lap {
             Some(file) => file,
             None => self.file.insert(self.disk.create(&self.path)?),
         };
+        let end = self.offset + entry.len() as u64;
+        let is_forced = matches!(room, Room::Exact) && end > self.file_bytes;
+        self.is_oversized |= is_forced && end > STEP_BYTES.1;
         file.append(self.offset, entry)?;
         timing.measure(|| file.sync())?;
-        self.file_bytes = self.file_bytes.max(self.offset + entry.len() as u64);
+        self.file_bytes = self.file_bytes.max(end);
         self.offset += bytes as u64;
         Ok(())
+    }
+
+    fn fill_in_head(&self, entry: &mut [u8]) {
+        let length = (entry.len() - HEAD_BYTES) as u64;
+        let fields = [self.id, length].map(u64::to_le_bytes);
+        entry[CRC_BYTES..HEAD_BYTES].copy_from_slice(fields.as_flattened());
+        let crc = crc32c::crc32c(&entry[CRC_BYTES..]);
+        entry[..CRC_BYTES].copy_from_slice(&crc.to_le_bytes());
     }
 
     pub(super) fn remove_if_free(&mut self) -> io::Result<()> {
