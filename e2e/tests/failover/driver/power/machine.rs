@@ -1,12 +1,11 @@
 //! The machine of a whole `tandem local`: ext4 on a loop device, and a boot id. It needs root and its own mounts.
 
 use std::fs::File;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use rustix::ioctl::{Opcode, Setter, ioctl, opcode};
+use anyhow::{Result, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::process::{Mount, ScratchDirectory, output_of};
@@ -19,10 +18,8 @@ use crate::support::HEAL_TIMEOUT;
 /// The image is sparse.
 const DISK_BYTES: u64 = 4 << 30;
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-/// `EXT4_IOC_SHUTDOWN`. With the flags below, it writes no data back.
-const SHUT_DOWN: Opcode = opcode::read::<u32>(b'X', 125);
-const COMMIT_JOURNAL: u32 = 1;
-const DISCARD_JOURNAL: u32 = 2;
+/// Time without a write after which the device counts as idle. It exceeds the resolution of a file's times.
+const IDLE_TIME: Duration = Duration::from_millis(50);
 
 pub(super) struct Machine {
     /// The disk and the boot id, while there is power.
@@ -60,7 +57,13 @@ impl Machine {
         stop_at_once(&local.server_processes());
         local.freeze_operator()?;
         signal_servers(local, Signal::STOP);
-        self.shut_down_disk(keeps_journal)?;
+        if keeps_journal {
+            // The sync of a new file commits the journal, but not the data of other files.
+            let path = self.data.join("journal");
+            File::create(&path)?.sync_all()?;
+            std::fs::remove_file(path)?;
+        }
+        let copy = self.copy_device()?;
         local.kill_runtime();
         self.mounts.clear();
         wait_for("the end of the mount", HEAL_TIMEOUT, || {
@@ -68,6 +71,7 @@ impl Machine {
             let devices = output_of(Command::new("losetup").arg("-j").arg(self.image()))?;
             Ok(devices.trim().is_empty().then_some(()))
         })?;
+        std::fs::rename(copy, self.image())?;
         self.power_on()
     }
 
@@ -79,32 +83,24 @@ impl Machine {
         let boot_id = format!("{}/boot-id", self.directory.path().display());
         std::fs::write(&boot_id, format!("boot-{}\n", fastrand::u64(..)))?;
         self.mounts = vec![
-            Mount::new(&["-o", "loop", &self.image()], &self.data)?,
+            Mount::new(&["-o", "loop,noinit_itable", &self.image()], &self.data)?,
             Mount::new(&["--bind", &boot_id], Path::new(BOOT_ID))?,
         ];
+        std::fs::remove_file(self.data.join("journal")).ok();
         Ok(())
     }
 
-    #[expect(unsafe_code, reason = "no crate has this request")]
-    fn shut_down_disk(&self, keeps_journal: bool) -> Result<()> {
-        let root = File::open(&self.data)?;
-        // Any other file system must be left alone.
-        let device = root.metadata()?.dev();
-        let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
-        let attribute = format!("/sys/dev/block/{major}:{minor}/loop/backing_file");
-        let image = std::fs::read_to_string(attribute).context("the disk is not mounted")?;
-        ensure!(
-            std::fs::canonicalize(self.image())? == Path::new(image.trim_end()),
-            "another disk is mounted: {image}"
-        );
-        let flags = if keeps_journal {
-            COMMIT_JOURNAL
-        } else {
-            DISCARD_JOURNAL
-        };
-        // SAFETY: the request reads one `u32`.
-        unsafe { ioctl(&root, Setter::<SHUT_DOWN, u32>::new(flags)) }
-            .context("failed to shut the disk down")
+    /// Copies what the device has at one moment, which leaves out the page cache. Returns the path of the copy.
+    fn copy_device(&self) -> Result<String> {
+        let copy = format!("{}.cut", self.image());
+        let changed = || std::fs::metadata(self.image())?.modified();
+        wait_for("a copy without writes meanwhile", HEAL_TIMEOUT, || {
+            let before = changed()?;
+            std::thread::sleep(IDLE_TIME);
+            output_of(Command::new("cp").args(["--sparse=auto", &self.image(), &copy]))?;
+            Ok((changed()? == before).then_some(()))
+        })?;
+        Ok(copy)
     }
 }
 
