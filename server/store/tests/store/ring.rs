@@ -244,9 +244,15 @@ fn no_damaged_byte_at_the_start_of_the_ring_loses_writes_in_silence() {
         site.disk.flip(Path::new("data/RING.0"), offset, 1);
         drop(site.store);
         site.disk.crash(Crash::Power, &mut |_| 0);
-        let site = Site::open(site.disk, site.engine, 2);
-        let is_whole = site.has(0, "first") && site.has(0, "third");
-        assert!(is_whole || site.store.has_skipped_damage, "byte {offset}");
+        if offset < 4096 {
+            let site = Site::open(site.disk, site.engine, 2);
+            assert!(site.has(0, "first") && site.has(0, "third"), "{offset}");
+        } else {
+            // That entry has the head of the new log.
+            let (root, disk) = (Path::new("data"), Arc::new(site.disk));
+            let opened = Store::open(root, 1, disk, site.engine, Options::default(), |_, _| {});
+            assert!(opened.is_err(), "{offset}");
+        }
     }
 }
 
