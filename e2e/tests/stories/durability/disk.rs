@@ -47,6 +47,13 @@ fn on_full_disk(server: &mut Server) -> Result<()> {
     run_after(server, &script)
 }
 
+/// Removes the ring of a killed server, whose logs have all of it. Its start would free that space.
+fn remove_ring(server: &Server) {
+    for name in ["RING.0", "RING.1"] {
+        std::fs::remove_file(server.data().join(name)).ok();
+    }
+}
+
 fn mount_command(directory: &Path) -> String {
     let directory = directory.display();
     format!("mount -t tmpfs -o size={DISK_MEGABYTES}m tmpfs '{directory}'")
@@ -196,6 +203,7 @@ fn a_start_without_a_free_byte_names_the_remedy_and_one_more_megabyte_is_enough(
     let before = Load::new("before", 0..2000);
     before.write(instance, 2)?;
     server.kill();
+    remove_ring(&server);
     on_full_disk(&mut server)?;
     server.start_again()?;
 
@@ -229,18 +237,19 @@ fn a_start_without_a_free_byte_leaves_half_created_databases_for_later() -> Resu
     };
     run_in(4, &redis::Cmd::get("key"))?;
     server.kill();
-    // A database gets its tree, its manifest, its log and its sync point, in this order.
+    // A database gets its mark, its log and its sync point, in this order.
     let data = server.data();
     for name in ["db1", "db2", "db3"] {
         let mut copy = Command::new("cp");
         copy.arg("-R").arg(data.join("db4")).arg(data.join(name));
         ensure!(copy.status()?.success(), "failed to copy a database");
     }
-    for file in ["db1/MANIFEST", "db1/SYNCED", "db2/SYNCED", "db3/SYNCED"] {
+    for file in ["db1/SYNCED", "db2/SYNCED", "db3/SYNCED"] {
         std::fs::remove_file(data.join(file))?;
     }
     std::fs::remove_dir_all(data.join("db1/log"))?;
     std::fs::remove_dir_all(data.join("db2/log"))?;
+    std::fs::create_dir(data.join("db2/log"))?;
     std::fs::write(data.join("db3/log/log.0000000001"), [])?;
     on_full_disk(&mut server)?;
     server.start_again()?;
@@ -266,6 +275,7 @@ fn voters_without_a_free_byte_name_the_remedy_at_once_and_elect_after_it() -> Re
     before.write(instances[0], 2)?;
     voters.iter_mut().for_each(Server::kill);
     for voter in &mut voters {
+        remove_ring(voter);
         on_full_disk(voter)?;
         voter.start_again()?;
     }

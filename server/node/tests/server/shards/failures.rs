@@ -107,8 +107,11 @@ impl World {
                 self.cluster.await_phase(0, ArrivalPhase::Switching);
             }
             Phase::Serving => {
+                // The map has to pass the ring first.
+                self.advance_to(Phase::Switching, writers);
+                let (old, new) = (self.group(from), self.group(to));
                 new.hosts.iter().for_each(|it| it.gate.hold_logs(FILES));
-                self.cluster.order(0, to);
+                old.other_gates().for_each(|it| it.open(None));
                 self.cluster.await_phase(0, ArrivalPhase::Serving);
                 writers.await_write(to);
             }

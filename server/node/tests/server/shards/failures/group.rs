@@ -9,6 +9,9 @@ use tandem_instance::base::machine::Machine;
 use tandem_proto::ShardId;
 use tandem_sim::disk::{Crash, SimDisk};
 
+/// Lets writes go on while their syncs are held.
+const UNSYNCED: &[&str] = &["--appendfsync", "everysec"];
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Three voters.
@@ -84,15 +87,15 @@ impl Group {
                 group_on(&words, &machines).into()
             }
             Kind::Async => {
-                let [mut primary, mut replica] =
-                    [(); 2].map(|()| Site::prepare(&words(&server_id)));
+                let words = [UNSYNCED, &words(&server_id)].concat();
+                let [mut primary, mut replica] = [(); 2].map(|()| Site::prepare(&words));
                 replica.configure(&["--replicaof", "127.0.0.1", &primary.port_text()]);
                 primary.begin_on(first);
                 replica.begin_on(second);
                 vec![primary, replica]
             }
             Kind::Pair => {
-                let words = [&SHARD[..], &["--on-lost-place", "merge"]].concat();
+                let words = [&SHARD[..], UNSYNCED, &["--on-lost-place", "merge"]].concat();
                 <[Site; 2]>::from(pair_on(&words, [first, second])).into()
             }
         };
