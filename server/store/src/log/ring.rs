@@ -35,6 +35,8 @@ use tandem_proto::StoredDatabase;
 
 /// New bytes of one log above which its own sync is cheaper than writing them twice.
 const COPIED_BYTES_MAX: u64 = 256 << 10;
+/// Size above which a round is divided into several entries, which bounds its memory.
+const ENTRY_BYTES_MAX: u64 = 512 << 10;
 /// Size up to which the buffer of an entry is kept.
 const KEPT_BYTES_MAX: usize = 256 << 10;
 
@@ -50,8 +52,13 @@ impl Member {
         self.due.joints.is_some()
     }
 
+    /// Returns the number of bytes that have to be copied from its files.
+    fn bytes(&self) -> u64 {
+        self.due.in_files.bytes_since(self.log.durable())
+    }
+
     fn is_large(&self) -> bool {
-        self.due.in_files.bytes_since(self.log.durable()) > COPIED_BYTES_MAX
+        self.bytes() > COPIED_BYTES_MAX
     }
 }
 
@@ -162,7 +169,8 @@ impl Ring {
         let _round = self.round.lock();
         let members = self.collect();
         let is_copied = |it: &Member| it.is_held() || !it.is_large();
-        let (copied, large): (Vec<_>, Vec<_>) = members.into_iter().partition(is_copied);
+        let (mut copied, large): (Vec<_>, Vec<_>) = members.into_iter().partition(is_copied);
+        copied.sort_by_key(|it| !it.is_held());
         // A joint write needs the log before it.
         self.sync_each(copied.iter().filter(|it| it.is_large()));
 
@@ -170,7 +178,7 @@ impl Ring {
         let jobs: Vec<Option<&Member>> = jobs.chain(large.iter().map(Some)).collect();
         in_parallel(self.threads, &jobs, |job| match job {
             Some(member) => drop(member.log.sync()),
-            None => self.copy(&copied),
+            None => self.copy_all(&copied),
         });
     }
 
@@ -198,13 +206,30 @@ impl Ring {
         in_parallel(self.threads, &members, |it| drop(it.log.sync()));
     }
 
+    /// Copies logs into as many entries as they need. The held ones come first, and share the first entry.
+    fn copy_all(&self, mut members: &[Member]) {
+        while !members.is_empty() {
+            let mut bytes = 0;
+            let fits = |it: &&Member| {
+                let has_room = bytes < ENTRY_BYTES_MAX;
+                bytes += it.bytes();
+                has_room || it.is_held()
+            };
+            let (entry, rest) = members.split_at(members.iter().take_while(fits).count());
+            self.copy(entry);
+            members = rest;
+        }
+    }
+
     /// Makes logs durable by one entry. If the ring cannot take it, they are synced instead.
     fn copy(&self, members: &[Member]) {
         let mut entry = self.entry.take();
+        entry.resize(entry.len().max(HEAD_BYTES), 0);
         self.writing_since.store(Some(Instant::now()));
         let written = self.write(members, &mut entry);
         self.writing_since.store(None);
         if entry.capacity() <= KEPT_BYTES_MAX {
+            entry.clear();
             self.entry.store(entry);
         }
         if let Ok(true) = written {
