@@ -29,7 +29,7 @@ const DIRTY_PART: usize = 4;
 /// Fraction of the budget below which the dirty objects of a database are too few to make room.
 const SMALL_PART: usize = 16;
 /// Memory of an open database without its objects. Like its filters, it cannot be unloaded.
-const DATABASE_BYTES: u64 = 64 << 10;
+const DATABASE_BYTES: u64 = 96 << 10;
 /// Longest interval between checks.
 const PERIOD: Duration = Duration::from_millis(100);
 /// Longest interval while the budget is exceeded, or during a checkpoint, which can make writers copy leaves.
@@ -69,7 +69,8 @@ pub(crate) fn run(server: &Server) {
         let engine = &instance.store.engine;
         engine.limit_filters(memory::filter_bytes_max(total));
         let databases_bytes = instance.store.opened().count() as u64 * DATABASE_BYTES;
-        let budget = memory::beside_filters(total, engine.filter_bytes() + databases_bytes);
+        let budget = memory::beside_filters(total, engine.filter_bytes());
+        let budget = budget - databases_bytes.min(budget / 2);
         let resident = memory::Resident::read();
         engine.set_bypass(bypass(instance, resident.total_bytes));
         let target = memory::unload_target(total, budget, resident.anonymous_bytes);

@@ -37,8 +37,8 @@ use tandem_proto::StoredDatabase;
 const COPIED_BYTES_MAX: u64 = 256 << 10;
 /// Size above which a round is divided into several entries, which bounds its memory.
 const ENTRY_BYTES_MAX: u64 = 512 << 10;
-/// Size up to which the buffer of an entry is kept.
-const KEPT_BYTES_MAX: usize = 256 << 10;
+/// Capacity of the buffer, which holds any entry without joint writes. The allocator would keep each size of one that grows.
+const BUFFER_BYTES: usize = 2 << 20;
 
 /// A log in a round.
 struct Member {
@@ -186,6 +186,7 @@ impl Ring {
     fn collect(&self) -> Vec<Member> {
         let mut entry = self.entry.take();
         entry.clear();
+        entry.reserve_exact(BUFFER_BYTES);
         entry.resize(HEAD_BYTES, 0);
         let _whole_joints = self.joining.lock();
         self.has_held.store(false, Ordering::Release);
@@ -228,7 +229,7 @@ impl Ring {
         self.writing_since.store(Some(Instant::now()));
         let written = self.write(members, &mut entry);
         self.writing_since.store(None);
-        if entry.capacity() <= KEPT_BYTES_MAX {
+        if entry.capacity() <= BUFFER_BYTES {
             entry.clear();
             self.entry.store(entry);
         }
