@@ -18,6 +18,7 @@ use crate::process::{ScratchDirectory, ServerProcess, output_of};
 
 /// Makes a test build of the server leave out one rule of the quorum protocol.
 const RULE_VARIABLE: &str = "TANDEM_WITHOUT_RULE";
+const STATUS_REPEATS: usize = 10;
 /// Timeout for starting and for healing.
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
 const END_TIMEOUT: Duration = Duration::from_secs(30);
@@ -371,11 +372,23 @@ impl Local {
         self.status()
     }
 
-    /// As [`Self::report`], for any kind of resource.
-    pub(super) fn status<T: DeserializeOwned>(&self) -> Result<T> {
-        let mut command = Command::new(binary::path()?);
-        command.args(["status", "-o", "json", "--dir"]);
-        let text = output_of(command.arg(self.data()))?;
+    /// As [`Self::report`], for any kind of resource. The command waits only briefly for an instance, so it is repeated
+    /// if one has been too late without being stopped.
+    pub fn status<T: DeserializeOwned>(&self) -> Result<T> {
+        let ask = || {
+            let mut command = Command::new(binary::path()?);
+            command.args(["status", "-o", "json", "--dir"]);
+            output_of(command.arg(self.data()))
+        };
+        let mut text = ask()?;
+        for _ in 0..STATUS_REPEATS {
+            if !text.contains(r#""unreachable""#)
+                || self.server_processes().into_iter().any(is_stopped)
+            {
+                break;
+            }
+            text = ask()?;
+        }
         serde_json::from_str(&text).context("failed to decode the status")
     }
 
@@ -529,6 +542,11 @@ pub fn send(id: u32, signal: Signal) -> Result<()> {
         let runs = |status: String| status.contains("State:\tR") || status.contains("State:\tS");
         Ok((!states.any(runs)).then_some(()))
     })
+}
+
+fn is_stopped(id: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{id}/status"));
+    status.is_ok_and(|it| it.contains("State:\tT"))
 }
 
 /// Waits until all threads of a process have ended. It holds its ports until then, even without a command line.

@@ -54,9 +54,7 @@ pub(crate) fn target(local: &Local, suffix: &str) -> Option<String> {
 
 /// Everything that `tandem status -o json` says.
 pub(crate) fn status_json(local: &Local) -> serde_json::Value {
-    let output = tandem(&["status", "-o", "json", "--dir"], &local.data());
-    assert!(output.status.success(), "{output:?}");
-    serde_json::from_slice(&output.stdout).unwrap()
+    local.status().unwrap()
 }
 
 /// Runs the binary with a path as its last argument.

@@ -94,7 +94,7 @@ pub trait Disk: Send + Sync {
     /// Replaces a file atomically and durably.
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
     /// Replaces files of one directory durably, in the time of one sync. After a power loss, the new bytes may be
-    /// under the [temporary name](temporary_of). A reader has to prefer that file if it is intact, so the bytes need
+    /// under the temporary name. A reader has to prefer that file if it is intact, so the bytes need
     /// a checksum.
     fn replace_checked(&self, paths: &[&Path], bytes: &[u8]) -> io::Result<()> {
         paths.iter().try_for_each(|path| self.replace(path, bytes))

@@ -36,9 +36,9 @@ use tandem_proto::StoredDatabase;
 /// New bytes of one log above which its own sync is cheaper than writing them twice.
 const COPIED_BYTES_MAX: u64 = 256 << 10;
 /// Size above which a round is divided into several entries, which bounds its memory.
-const ENTRY_BYTES_MAX: u64 = 512 << 10;
+const ENTRY_BYTES_MAX: u64 = 480 << 10;
 /// Capacity of the buffer, which holds any entry without joint writes. The allocator would keep each size of one that grows.
-const BUFFER_BYTES: usize = 2 << 20;
+const BUFFER_BYTES: usize = 1 << 20;
 
 /// A log in a round.
 struct Member {

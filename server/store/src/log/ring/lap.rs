@@ -25,7 +25,7 @@ pub(super) const HEAD_BYTES: usize = 20;
 const CRC_BYTES: usize = 4;
 const PAGE_BYTES: usize = 4 << 10;
 /// Least and greatest step by which a file grows.
-const STEP_BYTES: (u64, u64) = (64 << 10, 1 << 20);
+const STEP_BYTES: (u64, u64) = (64 << 10, 256 << 10);
 /// Largest size of a file, unless a joint write needs more.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 /// Fraction of the volume that a file takes at most.
@@ -155,7 +155,7 @@ impl Lap {
         };
         let end = self.offset + entry.len() as u64;
         let is_forced = matches!(room, Room::Exact) && end > self.file_bytes;
-        self.is_oversized |= is_forced && end > STEP_BYTES.1;
+        self.is_oversized |= is_forced && end > 4 * STEP_BYTES.1;
         file.append(self.offset, entry)?;
         timing.measure(|| file.sync())?;
         self.file_bytes = self.file_bytes.max(end);
