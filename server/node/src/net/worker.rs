@@ -435,6 +435,7 @@ impl Worker {
             park(&mut self.parked, connection, index);
         }
         let (store, durability) = (&self.server.instance.store, self.server.durability());
+        let was_withheld = connection.is_withheld;
         match connection
             .session
             .awaited
@@ -486,6 +487,10 @@ impl Worker {
                     connection.log_output_overflow();
                     self.close(index);
                 }
+            }
+            // The client has left, and its next commands have only waited for the sync.
+            Err(_) if was_withheld && connection.may_run() && connection.worth_parsing() => {
+                connection.drop_replies();
             }
             Err(_) => self.close(index),
         }
