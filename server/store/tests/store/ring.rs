@@ -249,7 +249,8 @@ fn no_damaged_byte_at_the_start_of_the_ring_loses_writes_in_silence() {
             assert!(site.has(0, "first") && site.has(0, "third"), "{offset}");
         } else {
             // That entry has the head of the new log.
-            let (root, disk) = (Path::new("data"), Arc::new(site.disk));
+            let root = Path::new("data");
+            let disk = Arc::new(site.disk);
             let opened = Store::open(root, 1, disk, site.engine, Options::default(), |_, _| {});
             assert!(opened.is_err(), "{offset}");
         }

@@ -18,6 +18,8 @@ use crate::support::HEAL_TIMEOUT;
 /// The image is sparse.
 const DISK_BYTES: u64 = 4 << 30;
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+/// The file whose creation commits the journal. The next boot removes it.
+const JOURNAL_MARK: &str = "journal";
 /// Time without a write after which the device counts as idle. It exceeds the resolution of a file's times.
 const IDLE_TIME: Duration = Duration::from_millis(50);
 
@@ -59,9 +61,7 @@ impl Machine {
         signal_servers(local, Signal::STOP);
         if keeps_journal {
             // The sync of a new file commits the journal, but not the data of other files.
-            let path = self.data.join("journal");
-            File::create(&path)?.sync_all()?;
-            std::fs::remove_file(path)?;
+            File::create(self.data.join(JOURNAL_MARK))?.sync_all()?;
         }
         let copy = self.copy_device()?;
         local.kill_runtime();
@@ -86,7 +86,7 @@ impl Machine {
             Mount::new(&["-o", "loop,noinit_itable", &self.image()], &self.data)?,
             Mount::new(&["--bind", &boot_id], Path::new(BOOT_ID))?,
         ];
-        std::fs::remove_file(self.data.join("journal")).ok();
+        std::fs::remove_file(self.data.join(JOURNAL_MARK)).ok();
         Ok(())
     }
 
@@ -96,7 +96,7 @@ impl Machine {
         let changed = || std::fs::metadata(self.image())?.modified();
         wait_for("a copy without writes meanwhile", HEAL_TIMEOUT, || {
             let before = changed()?;
-            std::thread::sleep(IDLE_TIME);
+            ensure!(before.elapsed()? >= IDLE_TIME, "the device is not idle");
             output_of(Command::new("cp").args(["--sparse=auto", &self.image(), &copy]))?;
             Ok((changed()? == before).then_some(()))
         })?;

@@ -109,7 +109,8 @@ impl World {
             Phase::Serving => {
                 // The map has to pass the ring first.
                 self.advance_to(Phase::Switching, writers);
-                let (old, new) = (self.group(from), self.group(to));
+                let old = self.group(from);
+                let new = self.group(to);
                 new.hosts.iter().for_each(|it| it.gate.hold_logs(FILES));
                 old.other_gates().for_each(|it| it.open(None));
                 self.cluster.await_phase(0, ArrivalPhase::Serving);
