@@ -20,7 +20,12 @@ fn load_everywhere(sites: &[Site], body: &str) {
 #[ignore = "long"]
 fn no_instance_reads_the_stored_scripts_for_a_new_one() {
     isolated(|| {
-        let sites = start(prepare::<3>());
+        let mut sites = prepare::<3>();
+        for site in &mut sites {
+            // Both read all stored data, at times of their own.
+            site.configure(&["--scrub-rate", "0", "--audit-rate", "0"]);
+        }
+        let sites = start(sites);
         for n in 0..8 {
             load_everywhere(&sites, &format!("return {n} --{}", "x".repeat(MIB)));
         }
