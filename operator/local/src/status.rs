@@ -33,8 +33,8 @@ use crate::process::table::ProcessId;
 use crate::run::DIRECTORY;
 use crate::runtime::duplications::{DuplicationStatuses, read_duplications};
 
-/// Timeout of the status query.
-const ANSWER_TIMEOUT: Duration = Duration::from_millis(700);
+/// Timeout of the status query. An instance on a slow disk or a busy machine must not be called silent.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The output of `tandem status`.
 #[derive(Debug, Clone, PartialEq, Serialize)]
