@@ -104,6 +104,7 @@ fn a_replaced_primary_closes_its_waiting_clients_without_an_error() {
     for client in [&mut worker, &mut idle, &mut producer] {
         assert_eq!(client.next_reply(), None);
     }
+    cut_links(&old, "1");
     await_voters(&new, 2);
 }
 
