@@ -284,7 +284,10 @@ fn describe(effect: &Effect<'_>) -> Option<String> {
         } if kind != Kind::FieldExpiry && (kind != Kind::Json || has_content(element)) => {
             format!("remove {key}{}", element_name(kind, element))
         }
-        Effect::Put { .. } | Effect::Remove { .. } | Effect::Others { .. } => return None,
+        Effect::Put { .. }
+        | Effect::Remove { .. }
+        | Effect::Discard { .. }
+        | Effect::Others { .. } => return None,
     })
 }
 

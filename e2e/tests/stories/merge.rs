@@ -77,11 +77,11 @@ const ROWS: &[Row] = &[
         looks: &[("GET k8", "1")],
     },
     Row {
-        claim: "a SET survives an unseen DEL",
+        claim: "a later DEL wins against an unseen SET",
         start: "SET k9 o",
         first: "SET k9 v",
         second: "DEL k9",
-        looks: &[("GET k9", "v")],
+        looks: &[("EXISTS k9", "0")],
     },
     Row {
         claim: "a DEL of a hash takes only the fields it has seen",
@@ -123,11 +123,11 @@ const ROWS: &[Row] = &[
         looks: &[("GET k14", "0.75")],
     },
     Row {
-        claim: "appended strings: the later write wins whole",
+        claim: "both appends stay, the later one last",
         start: "SET k15 o",
         first: "APPEND k15 a",
         second: "APPEND k15 b",
-        looks: &[("GET k15", "ob")],
+        looks: &[("GET k15", "oab")],
     },
     Row {
         claim: "of two types the later one is the key's",

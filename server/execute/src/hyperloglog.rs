@@ -42,7 +42,7 @@ fn read<'d>(draft: &'d Draft<'_>, key: &[u8]) -> Result<Option<HyperLogLog<'d>>,
 
 fn write(draft: &mut Draft<'_>, key: &[u8], bytes: &[u8]) -> Done {
     draft.admit(key, bytes.len())?;
-    draft.replace(key, bytes);
+    draft.add_members(key, bytes);
     Ok(())
 }
 

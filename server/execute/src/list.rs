@@ -96,7 +96,7 @@ pub(crate) fn ltrim(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
         let count = draft.element_count(args[1], Kind::List);
         let kept = indexes(start, stop, count);
         if kept.is_empty() {
-            draft.delete(args[1]);
+            draft.drain(args[1]);
         } else {
             draft.cut(args[1], kept.end..count);
             draft.cut(args[1], 0..kept.start);

@@ -6,8 +6,8 @@ use crate::refusal::Refusal;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use tandem_merge::{
-    Concurrency, EffectWriter, Elements, Kind, Number, Object, ObservedTtl, OriginIndex, Origins,
-    Side, Stamp, direct,
+    Author, Concurrency, EffectWriter, Elements, Kind, Number, Object, OriginIndex, Origins, Side,
+    Stamp, direct,
 };
 
 /// Number of elements that a command can handle without allocating.
@@ -63,12 +63,15 @@ impl SingleKey<'_> {
         Ok(object.and_then(|object| object.element(kind, name, self.now, self.origins)))
     }
 
-    /// Returns the TTL of the key, for a write.
+    /// Returns the command as the writer of the key.
     #[inline]
-    pub(crate) fn ttl(&self) -> ObservedTtl<'_> {
-        ObservedTtl {
+    pub(crate) fn author(&self) -> Author<'_> {
+        Author {
+            own: self.own,
+            origins: self.origins,
             object: self.object,
             now: self.now,
+            clock: self.now,
             concurrency: self.concurrency,
         }
     }
@@ -83,7 +86,7 @@ impl SingleKey<'_> {
         value: &[u8],
         out: &mut EffectWriter,
     ) {
-        direct::put_elements(self.ttl(), key, kind, &[(name, value)], self.origins, out);
+        direct::put_elements(self.author(), key, kind, &[(name, value)], out);
     }
 
     /// Writes elements, except those whose old value `stays`, and returns the number of new ones. Returns `None` if a
@@ -116,7 +119,7 @@ impl SingleKey<'_> {
             }
         }
         if !written.is_empty() {
-            direct::put_elements(self.ttl(), key, kind, &written, origins, out);
+            direct::put_elements(self.author(), key, kind, &written, out);
         }
         if kind == Kind::Hash && !added.is_empty() {
             added.sort_unstable_by_key(|(index, _)| *index);
@@ -135,7 +138,7 @@ impl SingleKey<'_> {
         values: &[&[u8]],
         out: &mut EffectWriter,
     ) -> Option<usize> {
-        direct::push(self.ttl(), key, side, values, self.own?, self.origins, out)
+        direct::push(self.author(), key, side, values, out)
     }
 
     /// Pops an element from an end of a list. Returns `None` if a draft is needed.
@@ -196,16 +199,6 @@ impl SingleKey<'_> {
         delta: Number,
         out: &mut EffectWriter,
     ) -> Option<Number> {
-        direct::add(
-            self.ttl(),
-            key,
-            kind,
-            name,
-            delta,
-            self.own,
-            self.origins,
-            out,
-        )
-        .ok()
+        direct::add(self.author(), key, kind, name, delta, out).ok()
     }
 }

@@ -112,13 +112,16 @@ impl Level {
 
     /// Returns whether a writer may add records of the current level to a database, and marks it before the first one.
     pub fn admits_new_records(&self, database: &Database, now: Stamp) -> Result<bool, StoreError> {
-        if has_mark(database) {
+        if database.admits_generations() {
             return Ok(true);
         }
-        if self.is_waiting() {
-            return Ok(false);
+        if !has_mark(database) {
+            if self.is_waiting() {
+                return Ok(false);
+            }
+            database.append_mark(now, Mark::Level(CURRENT))?;
         }
-        database.append_mark(now, Mark::Level(CURRENT))?;
+        database.admit_generations();
         Ok(true)
     }
 

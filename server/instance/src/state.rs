@@ -269,6 +269,16 @@ impl Instance {
         }
     }
 
+    /// Precedes a client's write. If that can meet concurrent ones, it may name generations once the level has risen.
+    #[inline]
+    pub fn prepare_write(&self, database: &Database) {
+        if !database.admits_generations() && self.concurrency().is_possible() && self.is_writable()
+        {
+            // If the log takes no mark, the write reports the cause.
+            drop(self.level.admits_new_records(database, self.clock.now()));
+        }
+    }
+
     /// Notes that a replica is about to receive data, with which it can be promoted.
     pub fn expect_failover(&self) {
         self.expects_failover.store(true, Ordering::Relaxed);

@@ -6,10 +6,11 @@ pub(crate) mod written;
 
 use crate::context::Context;
 use crate::document::Content;
-use crate::effect::{Kind, Watermark};
+use crate::effect::{Kind, Number, Watermark};
+use crate::hidden::{EVERYTHING, Hidden};
 use crate::hyperloglog;
 use crate::origin::{Dot, OriginIndex, Origins};
-use crate::stamp::{NEVER, Stamp};
+use crate::stamp::Stamp;
 use counter::{Entry, Parts, Share};
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -53,18 +54,19 @@ impl<'a> Cell<'a> {
         self.dots.is_empty() && self.counts.is_empty()
     }
 
-    /// Removes the content that the context covers and that is stamped up to `upto`. Watermarks must be applied first,
-    /// so that the contributions which have to be remembered are already dead.
-    pub(crate) fn remove(&mut self, context: Context<'_>, upto: Stamp) {
+    /// Removes the part of `which` that the context covers. Watermarks must be applied first, so that the contributions
+    /// which have to be remembered are already dead.
+    pub(crate) fn remove(&mut self, context: Context<'_>, which: &Hidden) {
         self.dots
-            .retain(|one| !context.covers(one.dot) || one.stamp > upto);
-        self.counts
-            .retain(|(origin, entry)| !entry.is_observed(*origin, context) || entry.stamp > upto);
+            .retain(|one| !context.covers(one.dot) || which.shows(one.dot.origin, one.stamp));
+        self.counts.retain(|(origin, entry)| {
+            !entry.is_observed(*origin, context) || which.shows(*origin, entry.stamp)
+        });
     }
 
     /// Removes the content that the context covers, and adds a write. Idempotent.
     pub(crate) fn put(&mut self, context: Context<'_>, (dot, stamp): Written, value: &'a [u8]) {
-        self.remove(context, NEVER);
+        self.remove(context, &EVERYTHING);
         self.dots.retain(|one| one.dot != dot);
         self.dots.push(Sibling { dot, stamp, value });
     }
@@ -78,7 +80,7 @@ impl<'a> Cell<'a> {
     }
 
     /// Removes the observed part of a contribution. If its origin `is_complete`, the contribution cannot grow
-    /// concurrently, so it is dropped once it is dead.
+    /// concurrently, so it is dropped once it is dead. A [fold](Watermark::is_fold) replaces the sum instead.
     pub(crate) fn apply_watermark(
         &mut self,
         (origin, is_complete): (OriginIndex, bool),
@@ -89,7 +91,17 @@ impl<'a> Cell<'a> {
             return;
         };
         let entry = &mut self.counts[at].1;
-        entry.remove(watermark.start, watermark.sequence, watermark.sum, remover);
+        let Watermark {
+            start,
+            sequence,
+            sum,
+            ..
+        } = *watermark;
+        if watermark.is_fold() {
+            *entry = entry.join(&Entry::new(start, sequence, sum, entry.stamp));
+        } else {
+            entry.remove(start, sequence, sum, remover);
+        }
         if is_complete && !entry.is_alive() {
             self.counts.remove(at);
         }
@@ -98,6 +110,12 @@ impl<'a> Cell<'a> {
     /// Whether the cell remembers a contribution that was removed entirely.
     pub(crate) fn has_dead(&self) -> bool {
         self.counts.iter().any(|(_, entry)| !entry.is_alive())
+    }
+
+    /// Whether all contributions are integers.
+    pub(crate) fn has_integer_sums(&self) -> bool {
+        let mut entries = self.counts.iter();
+        entries.all(|(_, it)| matches!((it.sum, it.removed_sum), (Number::Int(_), Number::Int(_))))
     }
 
     /// Variant for tests that disable rule 9: drops a covered contribution, or else subtracts the observed sum.
@@ -116,8 +134,8 @@ impl<'a> Cell<'a> {
         });
         if let Some((_, entry)) = self.counts.iter_mut().find(|(whose, _)| *whose == origin) {
             let negated = match watermark.sum {
-                crate::Number::Int(sum) => crate::Number::Int(-sum),
-                crate::Number::Float(sum) => crate::Number::Float(-sum),
+                Number::Int(sum) => Number::Int(-sum),
+                Number::Float(sum) => Number::Float(-sum),
             };
             entry.sum = entry.sum.checked_add(negated).unwrap_or(entry.sum);
         }
@@ -130,20 +148,28 @@ impl<'a> Cell<'a> {
         dots.chain(entries).max().unwrap_or(0)
     }
 
-    /// Iterates over the live contributions stamped after `hide`.
-    pub(crate) fn live_entries(&self, hide: Stamp) -> impl Iterator<Item = (OriginIndex, Entry)> {
-        let live = move |(_, entry): &&(OriginIndex, Entry)| entry.is_alive() && entry.stamp > hide;
+    /// Iterates over the visible writes.
+    pub(crate) fn visible(&self, hide: &Hidden) -> impl Iterator<Item = &Sibling<'a>> + Clone {
+        let all = self.dots.iter();
+        all.filter(|one| hide.shows(one.dot.origin, one.stamp))
+    }
+
+    /// Iterates over the visible contributions that are live.
+    pub(crate) fn live_entries(&self, hide: &Hidden) -> impl Iterator<Item = (OriginIndex, Entry)> {
+        let live = |(origin, entry): &&(OriginIndex, Entry)| {
+            entry.is_alive() && hide.shows(*origin, entry.stamp)
+        };
         self.counts.iter().filter(live).copied()
     }
 
-    /// Whether the cell has live content stamped after `hide`.
-    pub(crate) fn is_visible(&self, hide: Stamp) -> bool {
-        self.dots.iter().any(|one| one.stamp > hide) || self.live_entries(hide).next().is_some()
+    /// Whether the cell has any visible content.
+    pub(crate) fn is_visible(&self, hide: &Hidden) -> bool {
+        self.visible(hide).next().is_some() || self.live_entries(hide).next().is_some()
     }
 
     /// Returns the value of the winning write (rule 1), or the union of concurrent HyperLogLogs.
-    pub(crate) fn winner(&self, hide: Stamp, origins: &Origins) -> Option<Cow<'a, [u8]>> {
-        let mut seen = self.dots.iter().filter(|one| one.stamp > hide);
+    pub(crate) fn winner(&self, hide: &Hidden, origins: &Origins) -> Option<Cow<'a, [u8]>> {
+        let mut seen = self.visible(hide);
         let mut best = seen.next()?;
         let mut is_alone = true;
         for other in seen {
@@ -155,12 +181,12 @@ impl<'a> Cell<'a> {
         if is_alone {
             return Some(best.value.into());
         }
-        let all = self.dots.iter().filter(|one| one.stamp > hide);
+        let all = self.visible(hide);
         Some(hyperloglog::joined(best.value, all.map(|one| one.value)))
     }
 
-    /// Returns the parts of the cell that are stamped after `hide`.
-    pub(crate) fn parts(&self, hide: Stamp, origins: &Origins) -> Parts<'a> {
+    /// Returns the parts of the cell that are visible.
+    pub(crate) fn parts(&self, hide: &Hidden, origins: &Origins) -> Parts<'a> {
         let entries = self.live_entries(hide);
         Parts {
             value: self.winner(hide, origins),
@@ -171,7 +197,12 @@ impl<'a> Cell<'a> {
     }
 
     /// Returns the visible value of the cell.
-    pub(crate) fn read(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Option<Cow<'a, [u8]>> {
+    pub(crate) fn read(
+        &self,
+        kind: Kind,
+        hide: &Hidden,
+        origins: &Origins,
+    ) -> Option<Cow<'a, [u8]>> {
         if kind == Kind::Bloom && self.dots.len() > 1 {
             return self.union(hide).map(Cow::Owned);
         }
@@ -184,10 +215,10 @@ impl<'a> Cell<'a> {
 
     /// Leaves out the writes to a document that lose whatever their stamps are (rule 22).
     #[inline]
-    pub(crate) fn contenders(mut self, kind: Kind, hide: Stamp) -> Self {
+    pub(crate) fn contenders(mut self, kind: Kind, hide: &Hidden) -> Self {
         if kind == Kind::Json && self.dots.len() > 1 {
             let form = |one: &Sibling<'_>| Content::decode(one.value).form;
-            let seen = self.dots.iter().filter(|one| one.stamp > hide);
+            let seen = self.visible(hide);
             let forms: Vec<_> = seen.map(form).collect();
             self.dots
                 .retain(|one| !forms.iter().any(|other| form(one).yields_to(*other)));
@@ -196,8 +227,8 @@ impl<'a> Cell<'a> {
     }
 
     /// Returns the bits that any write has set (rule 23).
-    fn union(&self, hide: Stamp) -> Option<Vec<u8>> {
-        let seen = self.dots.iter().filter(|one| one.stamp > hide);
+    fn union(&self, hide: &Hidden) -> Option<Vec<u8>> {
+        let seen = self.visible(hide);
         seen.fold(None, |all, one| {
             let mut all: Vec<u8> = all.unwrap_or_default();
             all.resize(all.len().max(one.value.len()), 0);

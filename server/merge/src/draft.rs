@@ -9,6 +9,7 @@
 mod addition;
 mod amendments;
 mod ascending;
+mod author;
 mod copy;
 pub mod direct;
 mod due_fields;
@@ -17,11 +18,14 @@ mod folding;
 mod insertion;
 mod list;
 mod name_map;
+mod naming;
 mod net;
 mod ordered;
 mod patches;
 mod pending;
 mod ranges;
+mod reads;
+mod renewal;
 mod repeat;
 mod roster;
 mod string;
@@ -29,21 +33,21 @@ mod ttl;
 
 pub use addition::AddError;
 use addition::Adder;
+pub use author::Author;
 pub use due_fields::{DueField, Removal, SweptFields};
 pub use ordered::{Authors, Elements};
-pub use ttl::ObservedTtl;
+pub use renewal::Lapse;
 
 use crate::cell::counter::Amount;
 use crate::concurrency::Concurrency;
 use crate::effect::{Kind, Number};
-use crate::object::{Object, Walk};
+use crate::object::Object;
 use crate::origin::{Dot, Origin, OriginIndex, Origins};
 
 use crate::record::{RECORD_BYTES_MAX, TooLarge};
 use crate::stamp::{NEVER, Stamp};
 use name_map::NameMap;
 use pending::Pending;
-use std::borrow::Cow;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
@@ -75,6 +79,8 @@ pub struct Draft<'o> {
     pub(crate) origins: &'o Origins,
     pub(crate) own: Option<OriginIndex>,
     pub(crate) now: Stamp,
+    /// See [`Author::clock`].
+    clock: Stamp,
     pub(crate) concurrency: Concurrency,
     /// Whether the transaction ran `FLUSHDB`, which hides the base of every key.
     pub(crate) flushed: bool,
@@ -143,6 +149,7 @@ impl<'o> Draft<'o> {
             origins,
             own,
             now,
+            clock: now,
             concurrency: Concurrency::Excluded,
             flushed: false,
             flush_watermarks: Vec::new(),
@@ -161,6 +168,11 @@ impl<'o> Draft<'o> {
         self.concurrency = concurrency;
     }
 
+    /// Makes a new draft see the keys as if nothing had expired.
+    pub fn show_expired(&mut self) {
+        self.now = 0;
+    }
+
     /// Returns the concurrent writes that the record has to expect.
     pub fn concurrency(&self) -> Concurrency {
         self.concurrency
@@ -171,6 +183,7 @@ impl<'o> Draft<'o> {
     #[must_use]
     pub fn trial<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) -> Self {
         let mut trial = Self::new(self.objects, self.origins, self.own, self.now);
+        trial.clock = self.clock;
         trial.concurrency = self.concurrency;
         trial.flushed = self.flushed;
         trial.changes = self.changes;
@@ -252,6 +265,17 @@ impl<'o> Draft<'o> {
         self.recent.set(None);
     }
 
+    fn author(&self, object: Option<&'o Object>) -> Author<'o> {
+        Author {
+            object,
+            now: self.now,
+            clock: self.clock,
+            concurrency: self.concurrency,
+            own: self.own,
+            origins: self.origins,
+        }
+    }
+
     fn base(&self, key: &[u8]) -> Option<&'o Object> {
         if self.flushed {
             return None;
@@ -289,97 +313,6 @@ impl<'o> Draft<'o> {
         }
     }
 
-    // -- reads, including the writes of the transaction ---------------------------------------------
-
-    /// Returns the visible type of a key.
-    pub fn kind(&self, key: &[u8]) -> Option<Kind> {
-        match self.keys.get(key) {
-            Some(pending) => pending.kind(self.origins),
-            None => self.base(key)?.kind(self.now, self.origins),
-        }
-    }
-
-    /// Returns the visible deadline of a key.
-    pub fn deadline(&self, key: &[u8]) -> Option<Stamp> {
-        self.kind(key)?;
-        match self.keys.get(key) {
-            Some(pending) => pending.visible_deadline(self.now),
-            None => self.base(key)?.visible_deadline(self.now),
-        }
-    }
-
-    /// Returns the value of a key that is a string.
-    pub fn string(&self, key: &[u8]) -> Option<Cow<'_, [u8]>> {
-        match self.keys.get(key) {
-            Some(pending) => (pending.kind(self.origins) == Some(Kind::String))
-                .then(|| pending.read(Kind::String, &[], self.origins))
-                .flatten(),
-            None => self.base(key)?.string(self.now, self.origins),
-        }
-    }
-
-    /// Returns the value of an element: a field's value, an empty slice for a set member, or a score as eight
-    /// little-endian bytes. Returns `None` if the element is missing or the key has another type.
-    pub fn element(&self, key: &[u8], kind: Kind, element: &[u8]) -> Option<Cow<'_, [u8]>> {
-        if self.kind(key) != Some(kind) {
-            return None;
-        }
-        match self.keys.get(key) {
-            Some(pending) => pending.read(kind, element, self.origins),
-            None => self
-                .base(key)?
-                .element(kind, element, self.now, self.origins),
-        }
-    }
-
-    /// Iterates over all elements, in order for a list. Yields nothing if the key has another type.
-    pub fn elements<'a>(
-        &'a self,
-        key: &[u8],
-        kind: Kind,
-    ) -> impl Iterator<Item = (&'a [u8], Cow<'a, [u8]>)> + 'a {
-        if self.kind(key) != Some(kind) {
-            return Walk::empty();
-        }
-        match self.keys.get(key) {
-            Some(_) if kind == Kind::String => {
-                let string = self.string(key).map(|value| (&b""[..], value));
-                Walk::Computed(Box::new(string.into_iter()))
-            }
-            Some(pending) => Walk::of_tree(pending.view(kind, self.origins).shown()),
-            None => match self.base(key) {
-                Some(base) => base.walk(kind, self.now, self.origins),
-                None => Walk::empty(),
-            },
-        }
-    }
-
-    /// Returns the number of visible elements, or 0 if the key has another type.
-    pub fn element_count(&self, key: &[u8], kind: Kind) -> usize {
-        if self.kind(key) != Some(kind) {
-            return 0;
-        }
-        match self.keys.get(key) {
-            Some(pending) => pending.count(kind, self.origins),
-            None => self
-                .base(key)
-                .map_or(0, |base| base.element_count(kind, self.now, self.origins)),
-        }
-    }
-
-    /// Returns the memory usage of a key in bytes, or `None` if it is not visible. A key that this transaction has
-    /// written counts by the size of its content.
-    pub fn memory_bytes(&self, key: &[u8]) -> Option<usize> {
-        let kind = self.kind(key)?;
-        let base = self.base(key).filter(|_| !self.keys.contains(key));
-        Some(base.map_or_else(
-            || size_of::<Object>() + key.len() + self.shown_bytes(key),
-            |object| size_of_val(object) + object.loaded_bytes(kind),
-        ))
-    }
-
-    // -- commands ----------------------------------------------------------------------------------
-
     /// `SET`: replaces the key by a string. `deadline` is [`NEVER`] without a TTL; a past deadline deletes the key.
     pub fn set(&mut self, key: &[u8], value: &[u8], deadline: Stamp) {
         if deadline < self.now {
@@ -388,20 +321,38 @@ impl<'o> Draft<'o> {
         }
         let origins = self.origins;
         let mut pending = self.pending(key);
-        pending.clear();
+        pending.replace();
         pending.create(Kind::String);
         pending.put(Kind::String, &[], value, origins);
         pending.ttl = Some(deadline);
     }
 
-    /// `SET KEEPTTL`: replaces the value of a string without changing its type or TTL, so that a concurrent TTL change
-    /// survives. Any other key becomes a string.
-    pub fn replace(&mut self, key: &[u8], value: &[u8]) {
-        if self.kind(key) == Some(Kind::String) {
-            self.put(key, Kind::String, &[], value);
-        } else {
-            let deadline = self.deadline(key).unwrap_or(NEVER);
-            self.set(key, value, deadline);
+    /// `SET KEEPTTL`: replaces the key by a string without changing its TTL, so that a concurrent change of it applies.
+    pub fn set_keeping_ttl(&mut self, key: &[u8], value: &[u8]) {
+        if self.kind(key) != Some(Kind::String) {
+            return self.set(key, value, self.deadline(key).unwrap_or(NEVER));
+        }
+        self.put(key, Kind::String, &[], value);
+        let mut pending = self.pending(key);
+        pending.keeps_ttl |= !pending.is_cleared;
+        pending.is_replaced = true;
+    }
+
+    /// Writes a whole HyperLogLog to which members were added.
+    pub fn add_members(&mut self, key: &[u8], log: &[u8]) {
+        self.change_string(key, log);
+        self.pending(key).adds_members = true;
+    }
+
+    /// Writes the whole result of a change to a string, such as `APPEND`. Any other key becomes a string.
+    fn change_string(&mut self, key: &[u8], value: &[u8]) {
+        match self.kind(key) {
+            Some(Kind::String) => _ = self.put(key, Kind::String, &[], value),
+            Some(_) => self.set_keeping_ttl(key, value),
+            None => {
+                self.put(key, Kind::String, &[], value);
+                self.pending(key).ttl = Some(NEVER);
+            }
         }
     }
 
@@ -440,6 +391,9 @@ impl<'o> Draft<'o> {
     ) -> Result<Number, AddError> {
         let (origins, own) = (self.origins, self.own);
         let concurrency = self.concurrency;
+        // A collection that is filled again has to lose as a whole, which only values can.
+        let is_dated =
+            matches!(kind, Kind::Hash | Kind::Zset) && self.author(None).names_new_keys();
         let mut pending = self.pending(key);
         let shown = pending.kind(origins);
         if shown.is_some_and(|shown| shown != kind) || kind == Kind::Set {
@@ -454,7 +408,7 @@ impl<'o> Draft<'o> {
         let deadline = pending.deadline_for_addition(kind, element, origins);
         let addition = pending
             .addition(kind, element, delta, Adder { own, concurrency }, origins)
-            .filter(|_| target.is_contribution);
+            .filter(|_| target.is_contribution && !(is_dated && pending.is_replaced));
         let Some(addition) = addition else {
             let value = crate::cell::counter::value_of(kind, target.value);
             pending.put(kind, element, &value, origins);
@@ -487,13 +441,43 @@ impl<'o> Draft<'o> {
         true
     }
 
-    /// `DEL`. Returns whether the key was visible.
+    /// `DEL`, also as the first half of a replacement. Returns whether the key was visible.
     pub fn delete(&mut self, key: &[u8]) -> bool {
-        if self.kind(key).is_none() {
-            return false;
+        if self.kind(key).is_some() {
+            self.clear(key).replace();
+            return true;
         }
-        self.clear(key);
-        true
+        // Another master may have written the key before.
+        let namer = self.author(self.base(key)).namer(key);
+        if let Some(leaves_absence) = namer.map(|namer| namer.leaves_absences()) {
+            self.repeat(|draft| {
+                let mut pending = draft.pending(key);
+                if leaves_absence {
+                    pending.replace();
+                }
+                pending.is_replaced = true;
+            });
+        }
+        false
+    }
+
+    /// Like [`delete`](Self::delete), for a command that fills the key again and gives it the same TTL.
+    pub fn delete_keeping_ttl(&mut self, key: &[u8]) {
+        let keeps_ttl = self
+            .keys
+            .get(key)
+            .is_none_or(|it| it.keeps_ttl || !it.is_cleared)
+            && !self.is_reference(key);
+        if self.delete(key) {
+            self.pending(key).keeps_ttl = keeps_ttl;
+        }
+    }
+
+    /// Removes all elements of a key. Unlike `DEL`, that does not win against a concurrent replacement.
+    pub fn drain(&mut self, key: &[u8]) {
+        if self.kind(key).is_some() {
+            self.clear(key);
+        }
     }
 
     /// `EXPIRE`. A past deadline deletes the key. Returns whether the key was visible.
@@ -507,7 +491,7 @@ impl<'o> Draft<'o> {
         let now = self.now;
         let mut pending = self.pending(key);
         if deadline < now {
-            pending.clear();
+            pending.replace();
         } else {
             pending.remove_expired();
             pending.ttl = Some(deadline);
@@ -545,7 +529,7 @@ impl<'o> Draft<'o> {
             return;
         }
         let mut pending = self.pending(key);
-        if pending.hide > 0 && !pending.is_cleared {
+        if !pending.hide.is_nothing() && !pending.is_cleared {
             pending.remove_expired();
         } else {
             pending.clear();

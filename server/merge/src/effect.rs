@@ -1,21 +1,24 @@
 //! Effects: the changes that a record makes to cells. They are net per cell and absolute, so replay is idempotent.
 //!
-//! The order within a record is: flush or copies, clears, expiries, other types, cuts, removes and puts, adds. An
-//! effect omits its key if the previous effect has the same one. Watermarks (rule 9) contain full origins, not indexes.
+//! The order within a record is: flush or copies, clears, expiries, other types, cuts, removes and puts, adds with
+//! their folds. An effect omits its key if the previous effect has the same one. Watermarks (rule 9) contain full
+//! origins, not indexes.
 //!
 //! ```text
 //! op u8 (bit 7: has watermarks, bit 6: same key) | [key] | fields of the op | [watermarks: length, bytes]
 //! ```
 
 mod names;
+mod reader;
 mod watermark;
 
 pub use crate::kind::Kind;
 pub(crate) use names::ROSTER;
 pub use names::{CellId, Number};
+pub use reader::{EffectReader, generation_of};
 pub use watermark::{Watermark, Watermarks};
 
-use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
+use crate::codec::{put_prefixed, put_varint};
 use crate::stamp::{NEVER, Stamp};
 /// One effect. A removal removes the writes that the record's context covers. A put does the same, and then adds a
 /// write under the record's dot. An add removes nothing.
@@ -26,7 +29,7 @@ pub enum Effect<'a> {
         /// Observed contributions, with keys.
         watermarks: Watermarks<'a>,
     },
-    /// `DEL`: removes all observed content of the key.
+    /// `DEL`: removes all observed content of the key, but no absence.
     Clear {
         /// The key.
         key: &'a [u8],
@@ -40,6 +43,15 @@ pub enum Effect<'a> {
         /// The deadline that has passed.
         end: Stamp,
         /// Observed contributions stamped up to `end`.
+        watermarks: Watermarks<'a>,
+    },
+    /// Removes the observed content that has expired or lost in a key with generations, and the observed types (rule 24).
+    Discard {
+        /// The key.
+        key: &'a [u8],
+        /// That content, and the generations whose TTLs stay.
+        hidden: &'a [u8],
+        /// Observed contributions in it.
         watermarks: Watermarks<'a>,
     },
     /// Removes all observed content of the key's other types (rule 12).
@@ -117,6 +129,8 @@ pub enum Effect<'a> {
         value: &'a [u8],
         /// The deadline; [`NEVER`] without TTL.
         deadline: Stamp,
+        /// The generation that it begins, or 0 if it names none (rule 24).
+        generation: Stamp,
         /// Observed contributions to the key.
         watermarks: Watermarks<'a>,
     },
@@ -134,6 +148,9 @@ const SET_TTL: u8 = 9;
 const CUT: u8 = 10;
 const COPY: u8 = 16;
 const MOVE: u8 = 17;
+const NAMED_SET: u8 = 18;
+const NAMED_SET_TTL: u8 = 19;
+const DISCARD: u8 = 20;
 const HAS_WATERMARKS: u8 = 0x80;
 const SAME_KEY: u8 = 0x40;
 
@@ -161,6 +178,7 @@ impl<'a> Effect<'a> {
             Self::Flush { .. } => None,
             Self::Clear { key, .. }
             | Self::Expire { key, .. }
+            | Self::Discard { key, .. }
             | Self::Others { key, .. }
             | Self::Put { key, .. }
             | Self::Remove { key, .. }
@@ -171,11 +189,23 @@ impl<'a> Effect<'a> {
         }
     }
 
-    /// Whether the effect is a put, an add or a `SET`.
+    /// Whether the effect is an add, a `SET`, or a put of anything but an absence.
     pub fn writes_content(&self) -> bool {
+        match self {
+            Self::Put { cell, .. } => *cell != CellId::Absence,
+            _ => matches!(self, Self::Add { .. } | Self::SetString { .. }),
+        }
+    }
+
+    /// Whether the effect only removes an absence, which no client can notice.
+    #[inline]
+    pub fn is_silent(&self) -> bool {
         matches!(
             self,
-            Self::Put { .. } | Self::Add { .. } | Self::SetString { .. }
+            Self::Remove {
+                cell: CellId::Absence,
+                ..
+            }
         )
     }
 
@@ -186,6 +216,7 @@ impl<'a> Effect<'a> {
             Self::Flush { watermarks }
             | Self::Clear { watermarks, .. }
             | Self::Expire { watermarks, .. }
+            | Self::Discard { watermarks, .. }
             | Self::Others { watermarks, .. }
             | Self::Put { watermarks, .. }
             | Self::Remove { watermarks, .. }
@@ -250,6 +281,7 @@ impl EffectWriter {
             Effect::Flush { .. } => FLUSH,
             Effect::Clear { .. } => CLEAR,
             Effect::Expire { .. } => EXPIRE,
+            Effect::Discard { .. } => DISCARD,
             Effect::Others { .. } => OTHERS,
             Effect::Put { .. } => PUT,
             Effect::Remove { .. } => REMOVE,
@@ -258,9 +290,15 @@ impl EffectWriter {
             Effect::Copy { moves: true, .. } => MOVE,
             Effect::Add { .. } => ADD,
             Effect::SetString {
-                deadline: NEVER, ..
-            } => SET,
-            Effect::SetString { .. } => SET_TTL,
+                deadline,
+                generation,
+                ..
+            } => match (*deadline, *generation) {
+                (NEVER, 0) => SET,
+                (_, 0) => SET_TTL,
+                (NEVER, _) => NAMED_SET,
+                _ => NAMED_SET_TTL,
+            },
         };
         let op = if watermarks.is_empty() {
             op
@@ -271,6 +309,7 @@ impl EffectWriter {
         match effect {
             Effect::Flush { .. } | Effect::Clear { .. } => {}
             Effect::Expire { end, .. } => self.bytes.extend_from_slice(&end.to_le_bytes()),
+            Effect::Discard { hidden, .. } => put_prefixed(&mut self.bytes, hidden),
             Effect::Others { kind, .. } => self.bytes.push(*kind as u8),
             Effect::Put { cell, value, .. } => {
                 cell.encode(&mut self.bytes);
@@ -299,8 +338,14 @@ impl EffectWriter {
                 sum.encode(&mut self.bytes);
             }
             Effect::SetString {
-                value, deadline, ..
+                value,
+                deadline,
+                generation,
+                ..
             } => {
+                if *generation != 0 {
+                    self.bytes.extend_from_slice(&generation.to_le_bytes());
+                }
                 if *deadline != NEVER {
                     self.bytes.extend_from_slice(&deadline.to_le_bytes());
                 }
@@ -327,212 +372,5 @@ impl EffectWriter {
         self.bytes.push(op);
         put_prefixed(&mut self.bytes, key);
         self.key_at = (self.bytes.len() - key.len(), self.bytes.len());
-    }
-}
-
-/// Decodes the effects of a record in order.
-#[derive(Debug, Clone)]
-pub struct EffectReader<'a> {
-    reader: Reader<'a>,
-    key: &'a [u8],
-}
-
-impl<'a> EffectReader<'a> {
-    /// Creates a reader for the output of an [`EffectWriter`].
-    pub fn new(effects: &'a [u8]) -> Self {
-        Self {
-            reader: Reader::new(effects),
-            key: &[],
-        }
-    }
-
-    /// Returns the size of the effects that are left, in bytes.
-    #[inline]
-    pub fn bytes_left(&self) -> usize {
-        self.reader.rest().len()
-    }
-
-    /// Whether the next effect omits its key, because it is that of the last one.
-    #[inline]
-    pub fn has_more_on_key(&self) -> bool {
-        self.reader
-            .rest()
-            .first()
-            .is_some_and(|tag| tag & SAME_KEY != 0)
-    }
-
-    /// Returns the cell and the value of the next effect, if that is a valid put on the same key without watermarks.
-    #[inline]
-    pub(crate) fn next_put(&mut self) -> Option<(CellId<'a>, &'a [u8])> {
-        let mut reader = self.reader;
-        if reader.byte("effect op") != Ok(PUT | SAME_KEY) {
-            return None;
-        }
-        let cell = CellId::decode(&mut reader).ok()?;
-        let value = reader.prefixed("value").ok()?;
-        self.reader = reader;
-        Some((cell, value))
-    }
-
-    /// Returns the next effect if it and `last` put or remove elements of one type of one key, without watermarks. An
-    /// effect that is invalid, or for which `take` returns false, is left for [`Self::next_effect`].
-    #[inline]
-    pub(crate) fn next_like(
-        &mut self,
-        last: &Effect<'_>,
-        take: impl FnOnce(&Effect<'a>) -> bool,
-    ) -> Option<Effect<'a>> {
-        let (effect, rest) = self.peek_like(last).filter(|(effect, _)| take(effect))?;
-        self.reader = rest;
-        Some(effect)
-    }
-
-    #[inline]
-    fn peek_like(&self, last: &Effect<'_>) -> Option<(Effect<'a>, Reader<'a>)> {
-        let (op, kind) = match last {
-            _ if self.reader.is_empty() => return None,
-            Effect::Put {
-                cell: CellId::Element(kind, _),
-                ..
-            } => (PUT, kind),
-            Effect::Remove {
-                cell: CellId::Element(kind, _),
-                ..
-            } => (REMOVE, kind),
-            _ => return None,
-        };
-        let mut reader = self.reader;
-        if reader.byte("effect op") != Ok(op | SAME_KEY) {
-            return None;
-        }
-        let (key, watermarks) = (self.key, Watermarks::default());
-        let is_alike =
-            |cell: &CellId<'_>| matches!(cell, CellId::Element(other, _) if other == kind);
-        let cell = CellId::decode(&mut reader).ok().filter(is_alike)?;
-        let effect = if op == PUT {
-            Effect::Put {
-                key,
-                cell,
-                value: reader.prefixed("value").ok()?,
-                watermarks,
-            }
-        } else {
-            Effect::Remove {
-                key,
-                cell,
-                watermarks,
-            }
-        };
-        Some((effect, reader))
-    }
-
-    /// Returns the next effect, or `None` at the end.
-    #[expect(
-        clippy::inline_always,
-        reason = "an effect is large, and copying it out stalls the processor"
-    )]
-    #[inline(always)]
-    pub fn next_effect(&mut self) -> Result<Option<Effect<'a>>, DecodeError> {
-        if self.reader.is_empty() {
-            return Ok(None);
-        }
-        let reader = &mut self.reader;
-        let tag = reader.byte("effect op")?;
-        let op = tag & !(HAS_WATERMARKS | SAME_KEY);
-        if op != FLUSH && tag & SAME_KEY == 0 {
-            self.key = reader.prefixed("key")?;
-        }
-        let key = self.key;
-        let mut effect = match op {
-            FLUSH => Effect::Flush {
-                watermarks: Watermarks::default(),
-            },
-            CLEAR => Effect::Clear {
-                key,
-                watermarks: Watermarks::default(),
-            },
-            EXPIRE => Effect::Expire {
-                key,
-                end: reader.fixed64("end")?,
-                watermarks: Watermarks::default(),
-            },
-            OTHERS => Effect::Others {
-                key,
-                kind: kind(reader)?,
-                watermarks: Watermarks::default(),
-            },
-            PUT => {
-                let cell = CellId::decode(reader)?;
-                Effect::Put {
-                    key,
-                    cell,
-                    value: reader.prefixed("value")?,
-                    watermarks: Watermarks::default(),
-                }
-            }
-            REMOVE => Effect::Remove {
-                key,
-                cell: CellId::decode(reader)?,
-                watermarks: Watermarks::default(),
-            },
-            CUT => {
-                let first = reader.prefixed("first position")?;
-                let last = reader.prefixed("last position")?;
-                let last = if last.is_empty() { first } else { last };
-                Effect::Cut { key, first, last }
-            }
-            COPY | MOVE => Effect::Copy {
-                key,
-                source: reader.prefixed("source")?,
-                kind: kind(reader)?,
-                moves: op == MOVE,
-                watermarks: Watermarks::default(),
-            },
-            ADD => Effect::Add {
-                key,
-                kind: kind(reader)?,
-                element: reader.prefixed("element")?,
-                start: reader.varint("start")?,
-                sum: Number::decode(reader)?,
-            },
-            SET | SET_TTL => {
-                let deadline = if op == SET {
-                    NEVER
-                } else {
-                    reader.fixed64("deadline")?
-                };
-                let value = reader.prefixed("value")?;
-                Effect::SetString {
-                    key,
-                    value,
-                    deadline,
-                    watermarks: Watermarks::default(),
-                }
-            }
-            _ => return Err(reader.error("effect op")),
-        };
-        if tag & HAS_WATERMARKS != 0 {
-            set_watermarks(&mut effect, Watermarks(reader.prefixed("watermarks")?));
-        }
-        Ok(Some(effect))
-    }
-}
-
-fn kind(reader: &mut Reader<'_>) -> Result<Kind, DecodeError> {
-    let number = reader.byte("kind")?;
-    Kind::from_u8(number).ok_or(reader.error("kind"))
-}
-
-fn set_watermarks<'a>(effect: &mut Effect<'a>, new: Watermarks<'a>) {
-    match effect {
-        Effect::Flush { watermarks }
-        | Effect::Clear { watermarks, .. }
-        | Effect::Expire { watermarks, .. }
-        | Effect::Others { watermarks, .. }
-        | Effect::Put { watermarks, .. }
-        | Effect::Remove { watermarks, .. }
-        | Effect::Copy { watermarks, .. }
-        | Effect::SetString { watermarks, .. } => *watermarks = new,
-        Effect::Cut { .. } | Effect::Add { .. } => {}
     }
 }

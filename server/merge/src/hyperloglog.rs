@@ -12,6 +12,7 @@
 
 use smallvec::SmallVec;
 use std::borrow::Cow;
+use std::cmp::Reverse;
 
 /// Number of registers.
 pub const REGISTERS: usize = 1 << 14;
@@ -83,6 +84,18 @@ impl Run {
     }
 }
 
+fn runs_of(bytes: &[u8]) -> impl Iterator<Item = Option<(u8, usize)>> {
+    let mut at = HEADER_BYTES;
+    std::iter::from_fn(move || {
+        if at >= bytes.len() {
+            return None;
+        }
+        let run = Run::read(bytes, at);
+        at = run.map_or(bytes.len(), |(_, length)| at + length);
+        Some(run.map(|(run, _)| (run.value, run.length)))
+    })
+}
+
 /// A HyperLogLog in its encoded form.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HyperLogLog<'v>(Cow<'v, [u8]>);
@@ -136,15 +149,7 @@ impl<'v> HyperLogLog<'v> {
 
     /// Iterates over the value and length of each run of the sparse form. A truncated last run yields `None`.
     pub fn runs(&self) -> impl Iterator<Item = Option<(u8, usize)>> + '_ {
-        let mut at = HEADER_BYTES;
-        std::iter::from_fn(move || {
-            if at >= self.0.len() {
-                return None;
-            }
-            let run = Run::read(&self.0, at);
-            at = run.map_or(self.0.len(), |(_, bytes)| at + bytes);
-            Some(run.map(|(run, _)| (run.value, run.length)))
-        })
+        runs_of(&self.0)
     }
 
     /// Returns all registers.
@@ -305,6 +310,48 @@ impl<'v> HyperLogLog<'v> {
         self.forget_count();
         Ok(())
     }
+
+    /// Raises each register to its largest value in `all`. The result is sparse only if all of them are.
+    fn unite(&mut self, all: &[HyperLogLog<'_>]) -> Result<(), Corrupted> {
+        if !all.iter().all(HyperLogLog::is_sparse) {
+            let largest = largest_registers(all)?;
+            self.make_dense()?;
+            return self.join(&largest);
+        }
+        let mut higher = Vec::new();
+        for other in all.iter().filter(|other| other.0 != self.0) {
+            find_higher(&self.0, &other.0, &mut higher)?;
+        }
+        // The bytes depend on the order of the changes, so each register is raised once, from left to right.
+        higher.sort_unstable_by_key(|(index, value)| (*index, Reverse(*value)));
+        for (index, value) in higher {
+            self.raise(index, value)?;
+        }
+        self.forget_count();
+        Ok(())
+    }
+}
+
+/// Adds the registers in which the sparse form `other` is higher than the sparse form `base`, with their values.
+fn find_higher(base: &[u8], other: &[u8], higher: &mut Vec<(usize, u8)>) -> Result<(), Corrupted> {
+    let mut runs = [runs_of(base), runs_of(other)];
+    // The first register that is left, and the value and the end of the run that each side has there.
+    let (mut at, mut values, mut ends) = (0, [0; 2], [0; 2]);
+    while at < REGISTERS {
+        for side in 0..2 {
+            if ends[side] == at {
+                let (value, length) = runs[side].next().flatten().ok_or(Corrupted)?;
+                (values[side], ends[side]) = (value, at + length);
+            }
+        }
+        let end = ends[0].min(ends[1]);
+        if values[1] > values[0] {
+            higher.extend((at..end).map(|index| (index, values[1])));
+        }
+        at = end;
+    }
+    let is_whole = ends == [REGISTERS; 2] && runs.iter_mut().all(|it| it.next().is_none());
+    is_whole.then_some(()).ok_or(Corrupted)
 }
 
 /// Returns the maximum of each register.
@@ -329,17 +376,12 @@ pub(crate) fn joined<'v>(best: &'v [u8], all: impl Iterator<Item = &'v [u8]>) ->
     let Some(mut best) = HyperLogLog::read(best.into()) else {
         return best.into();
     };
-    let all: Vec<_> = all
+    let all: SmallVec<_, 2> = all
         .filter_map(|value| HyperLogLog::read(value.into()))
         .collect();
-    // Corrupt values cannot be united. Return the winner, whose corruption the reader detects itself.
-    let Ok(largest) = largest_registers(&all) else {
-        return best.0;
-    };
     let unchanged = best.clone();
-    let is_dense = all.iter().any(|one| !one.is_sparse());
-    let done = if is_dense { best.make_dense() } else { Ok(()) };
-    match done.and_then(|()| best.join(&largest)) {
+    // Corrupt values cannot be united. Return the winner, whose corruption the reader detects itself.
+    match best.unite(&all) {
         Ok(()) => best.0,
         Err(Corrupted) => unchanged.0,
     }

@@ -12,6 +12,7 @@
 //! collection                 the paged B+ tree that holds the elements of a key
 //! cell                       the concurrent writes and contributions of one element
 //! record, effect, position   the formats of writes
+//! generation, hidden         the lives of a key, and the content that has expired or lost
 //! context, vv, origin, stamp causality and time
 //! ```
 
@@ -25,6 +26,9 @@ mod deadline;
 pub mod document;
 pub mod draft;
 pub mod effect;
+mod end;
+mod generation;
+mod hidden;
 pub mod history;
 pub mod hyperloglog;
 mod kind;
@@ -47,8 +51,10 @@ pub use concurrency::Concurrency;
 pub use context::Context;
 pub use cursor::Cursors;
 pub use deadline::Deadline;
-pub use draft::{AddError, Authors, Draft, Elements, Objects, ObservedTtl, direct};
+pub use draft::{AddError, Author, Authors, Draft, Elements, Lapse, Objects, direct};
 pub use effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Number, Watermark, Watermarks};
+pub use end::End;
+pub use hidden::Hidden;
 pub use history::{Admission, History, Last, Refused};
 pub use object::{
     Bounds, MissingPages, NewPage, Object, Observed, PageCheck, PageId, Pages, PartEnd, Sought,
@@ -60,5 +66,5 @@ pub use patch::Patch;
 pub use position::{Side, TooDeep, located};
 pub use record::RecordHeader;
 pub use rivals::Rivals;
-pub use stamp::{Clock, End, NEVER, Stamp};
+pub use stamp::{Clock, NEVER, Stamp};
 pub use vv::{Row, SparseVector, VersionVector};

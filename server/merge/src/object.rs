@@ -1,16 +1,20 @@
 //! All cells of one key at one instance (merge-model.md, rules 1, 2, 6, 9, 11 and 12).
 //!
-//! An [`Object`] takes two words. A plain string or counter (`packed`) and a small collection (`small`) are each one
-//! allocation that holds key, dots and values. Any other object is a boxed `General`.
+//! An [`Object`] takes two words. A plain string or counter (`packed`), a counter of several origins (`counted`) and a
+//! small collection (`small`) are each one allocation that holds key, dots and values. Any other object is a boxed
+//! `General`.
 
 mod build;
 mod copy;
+mod counted;
 mod disk;
 mod earlier;
 mod encode;
 mod expiry;
 pub(crate) mod fields;
 mod general;
+mod head;
+mod lives;
 mod merge;
 mod outline;
 mod packed;
@@ -40,7 +44,8 @@ pub use prefetch::Sought;
 pub use summary::Summary;
 pub use wanted::{Bounds, Wanted, indexes};
 
-pub(crate) use general::{TtlDot, TypeDot};
+pub(crate) use head::{TtlDot, TypeDot};
+pub(crate) use lives::Current;
 pub(crate) use table::Table;
 pub(crate) use walk::{Shown, Walk};
 
@@ -48,11 +53,13 @@ use crate::cell::Cell;
 use crate::codec::DecodeError;
 use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind, Watermark, Watermarks};
+use crate::hidden::{EVERYTHING, Hidden};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
 use crate::position;
 use crate::rivals::Rivals;
 use crate::rules::{Rule, off};
-use crate::stamp::{End, NEVER, Stamp};
+use crate::stamp::{NEVER, Stamp};
+use counted::Counted;
 use general::{General, Writer};
 use packed::Scalar;
 use small::Small;
@@ -64,15 +71,16 @@ pub struct Object(Repr);
 
 #[derive(Debug, Clone)]
 enum Repr {
-    /// A packed string or a small collection. A third variant would take a third word.
+    /// Any form but the general one, as its first byte tells. A third variant would take a third word.
     Inline(Box<[u8]>),
     General(Box<General>),
 }
 
-/// The three forms of an object, for reading.
+/// The forms of an object, for reading.
 #[derive(Clone, Copy)]
 enum Form<'a> {
     Packed(&'a [u8]),
+    Counted(Counted<'a>),
     Small(Small<'a>),
     General(&'a General),
 }
@@ -91,8 +99,8 @@ impl Default for Object {
 pub enum Observed<'a> {
     /// `Clear`, `Flush`, `SetString`: all contributions to the key.
     All,
-    /// `Expire`: contributions stamped up to this deadline.
-    UpTo(Stamp),
+    /// `Expire`, `Discard`: contributions that are hidden.
+    Hidden(&'a Hidden),
     /// `Others`: contributions to other types.
     OtherThan(Kind),
     /// `Put`, `Remove`: contributions to one element.
@@ -118,13 +126,14 @@ impl Object {
         if let Effect::SetString {
             value,
             deadline,
+            generation,
             watermarks,
             ..
         } = effect
             && watermarks.is_empty()
             && !off(Rule::Packing)
         {
-            let scalar = Scalar::set(key, value, (*deadline).max(stamp), (dot, stamp));
+            let scalar = Scalar::set(key, value, *deadline, *generation, (dot, stamp));
             return Ok(Self(Repr::Inline(scalar.pack(0))));
         }
         let mut object = Self::new(key);
@@ -137,6 +146,7 @@ impl Object {
     pub fn key(&self) -> &[u8] {
         match self.form() {
             Form::Packed(bytes) => packed::key(bytes),
+            Form::Counted(counted) => counted.key(),
             Form::Small(small) => small.key(),
             Form::General(general) => &general.key,
         }
@@ -147,7 +157,7 @@ impl Object {
     pub fn is_void(&self) -> bool {
         match self.form() {
             Form::Packed(bytes) => packed::is_void(bytes),
-            Form::Small(_) => false,
+            Form::Counted(_) | Form::Small(_) => false,
             Form::General(general) => general.is_void(),
         }
     }
@@ -192,9 +202,16 @@ impl Object {
         context: Context<'_>,
         origins: &Origins,
     ) -> Result<Rivals, DecodeError> {
+        let generation = match effect {
+            Effect::Put {
+                cell: CellId::Element(kind, _),
+                ..
+            } => self.stamp_of_elements(*kind, dot),
+            _ => None,
+        };
         let from = Writer {
             dot,
-            stamp: stamp.max(1),
+            stamp: generation.unwrap_or(stamp.max(1)),
             context,
         };
         if let Effect::Add { start, .. } = effect
@@ -206,7 +223,7 @@ impl Object {
             });
         }
         if let Repr::Inline(bytes) = &mut self.0
-            && Small::new(bytes).is_none()
+            && bytes[0] < counted::MARK
             && apply_packed(bytes, effect, from)
         {
             return Ok(Rivals::Absent);
@@ -228,6 +245,12 @@ impl Object {
         {
             return Ok(Rivals::Absent);
         }
+        if let Repr::Inline(bytes) = &mut self.0
+            && bytes[0] == counted::MARK
+            && let Some(rivals) = counted::apply(bytes, effect, from, origins)
+        {
+            return Ok(rivals);
+        }
         if let (Form::Small(small), Effect::Clear { .. }, Context::Everything) =
             (self.form(), effect, from.context)
         {
@@ -243,7 +266,10 @@ impl Object {
     #[inline]
     fn form(&self) -> Form<'_> {
         match &self.0 {
-            Repr::Inline(bytes) => Small::new(bytes).map_or(Form::Packed(bytes), Form::Small),
+            Repr::Inline(bytes) if bytes[0] < counted::MARK => Form::Packed(bytes),
+            Repr::Inline(bytes) => {
+                Small::new(bytes).map_or(Form::Counted(Counted(bytes)), Form::Small)
+            }
             Repr::General(general) => Form::General(general),
         }
     }
@@ -252,6 +278,7 @@ impl Object {
     fn general(&self) -> Cow<'_, General> {
         match self.form() {
             Form::Packed(bytes) => Cow::Owned(General::from_scalar(&Scalar::read(bytes), bytes[1])),
+            Form::Counted(counted) => Cow::Owned(counted.unpack()),
             Form::Small(small) => Cow::Owned(small.unpack()),
             Form::General(general) => Cow::Borrowed(general),
         }
@@ -274,7 +301,7 @@ impl Object {
         let bytes = match general.to_scalar() {
             _ if off(Rule::Packing) => None,
             Some(scalar) => Some(scalar.pack(general.store_flags)),
-            None => Small::pack(&general),
+            None => Small::pack(&general).or_else(|| Counted::pack(&general)),
         };
         Self(bytes.map_or(Repr::General(general), Repr::Inline))
     }
@@ -291,7 +318,7 @@ impl Object {
     pub fn holds_content(&self) -> bool {
         match self.form() {
             Form::Packed(bytes) => packed::holds_content(bytes),
-            Form::Small(_) => true,
+            Form::Counted(_) | Form::Small(_) => true,
             Form::General(general) => general
                 .tables
                 .iter()
@@ -303,6 +330,10 @@ impl Object {
     pub(crate) fn newest(&self) -> Stamp {
         match self.form() {
             Form::Packed(bytes) => Scalar::read(bytes).newest(),
+            Form::Counted(counted) => {
+                let stamps = self.type_writes().map(|one| one.stamp);
+                stamps.fold(counted.cell().newest(), Stamp::max)
+            }
             Form::Small(small) => {
                 let roster = small.roster().map_or(0, |row| row.cell().newest());
                 small.newest().max(small.born().stamp).max(roster)
@@ -323,6 +354,10 @@ impl Object {
             Form::Packed(bytes) => {
                 packed::contributor(bytes).is_some_and(|whose| OriginSet::of(whose).meets(origins))
             }
+            Form::Counted(counted) => {
+                let cell = counted.cell();
+                (cell.counts.iter()).any(|(whose, _)| OriginSet::of(*whose).meets(origins))
+            }
             Form::Small(_) => false,
             Form::General(general) => general.is_counted_by(origins),
         }
@@ -341,7 +376,7 @@ impl Object {
         };
         let (mut types, mut tables) = (general.types.iter(), general.tables.iter());
         effect.watermarks().is_empty()
-            && types.all(|one| one.stamp <= upto && context.covers(one.dot))
+            && types.all(|one| one.stamp <= upto && context.covers(one.dot) && !one.is_absence())
             && general.ttl.iter().all(|one| context.covers(one.dot))
             && tables.all(|table| table.goes_whole(context, upto))
     }
@@ -350,7 +385,15 @@ impl Object {
     #[inline]
     pub(crate) fn counter(&self, now: Stamp) -> Option<packed::Counter<'_>> {
         match self.form() {
-            Form::Packed(bytes) if self.hidden_upto(now) == 0 => packed::counter(bytes),
+            Form::Packed(bytes) if self.hidden(now).is_nothing() => packed::counter(bytes),
+            _ => None,
+        }
+    }
+
+    /// Returns the cell of a counter of several origins, of which nothing has expired.
+    pub(crate) fn shared_counter(&self, now: Stamp) -> Option<Cell<'_>> {
+        match self.form() {
+            Form::Counted(counted) if counted.is_intact(now) => Some(counted.cell()),
             _ => None,
         }
     }
@@ -364,7 +407,7 @@ impl Object {
                         .entry
                         .is_some_and(|(_, entry)| !entry.is_alive())
             }
-            Form::Small(_) => false,
+            Form::Counted(_) | Form::Small(_) => false,
             Form::General(general) => general.has_dead(),
         }
     }
@@ -402,7 +445,7 @@ impl Object {
                 .filter(move |(_, cell)| {
                     let mut entries = cell.counts.iter();
                     entries.any(|(whose, entry)| entry.is_alive() && !origins.is_complete(*whose))
-                        && !cell.is_visible(upto)
+                        && !cell.is_visible(&Hidden::up_to(upto))
                 })
                 .map(move |(name, _)| (kind, name))
         })
@@ -432,24 +475,21 @@ impl Object {
         out: &mut Vec<u8>,
     ) {
         let key = if with_key { self.key() } else { &[] };
-        let upto = if let Observed::UpTo(end) = scope {
-            end
+        let which = if let Observed::Hidden(hidden) = scope {
+            hidden
         } else {
-            Stamp::MAX
+            &EVERYTHING
         };
         let cell_watermarks = |kind: Kind, name: &[u8], cell: &Cell<'_>, out: &mut Vec<u8>| {
             let watermarks: smallvec::SmallVec<Watermark, 4> = cell
                 .counts
                 .iter()
                 .filter(|(whose, entry)| {
-                    entry.is_alive() && entry.stamp <= upto && !origins.is_complete(*whose)
+                    entry.is_alive()
+                        && !which.shows(*whose, entry.stamp)
+                        && !origins.is_complete(*whose)
                 })
-                .map(|(origin, entry)| Watermark {
-                    origin: origins.named(*origin),
-                    start: entry.start,
-                    sequence: entry.sequence,
-                    sum: entry.sum,
-                })
+                .map(|(origin, entry)| entry.watermark(origins.named(*origin)))
                 .collect();
             if !watermarks.is_empty() {
                 Watermarks::encode_cell(key, &CellId::Element(kind, name), &watermarks, out);
@@ -485,9 +525,12 @@ fn apply_packed(bytes: &mut Box<[u8]>, effect: &Effect<'_>, from: Writer<'_>) ->
     let written = (dot, stamp);
     let in_place = match effect {
         Effect::SetString {
-            value, deadline, ..
+            value,
+            deadline,
+            generation,
+            ..
         } => {
-            return packed::set_string(bytes, value, (*deadline).max(stamp), written, context);
+            return packed::set_string(bytes, value, (*deadline, *generation), written, context);
         }
         Effect::Add {
             kind: Kind::String,
@@ -496,21 +539,21 @@ fn apply_packed(bytes: &mut Box<[u8]>, effect: &Effect<'_>, from: Writer<'_>) ->
             sum,
             ..
         } => {
-            let start = if *start == 0 { dot.sequence } else { *start };
-            let entry = Entry::new(start, dot.sequence, *sum, stamp);
+            let entry = Entry::of_increment(*start, *sum, written);
             packed::add(bytes, dot.origin, &entry)
         }
         Effect::Put {
             cell: CellId::Ttl,
             value,
             ..
-        } => {
-            let Some(end) = End::decode(value) else {
-                return false;
-            };
-            let written = (dot, stamp.max(end.seen));
-            packed::put_deadline(bytes, end.deadline.max(stamp), written, context)
-        }
+        } => TtlDot::new(value, written)
+            .is_some_and(|new| packed::put_deadline(bytes, &new, context)),
+        Effect::Put {
+            cell: cell @ CellId::Type(Kind::String),
+            value,
+            ..
+        } => TypeDot::new(cell, value, written)
+            .is_some_and(|new| packed::put_type(bytes, &new, context)),
         Effect::Put {
             cell: CellId::Element(Kind::String, []),
             value,
@@ -521,7 +564,7 @@ fn apply_packed(bytes: &mut Box<[u8]>, effect: &Effect<'_>, from: Writer<'_>) ->
     if in_place {
         return true;
     }
-    let changed = packed::changed(Scalar::read(bytes), effect, written, context);
+    let changed = packed::changed(&Scalar::read(bytes), effect, written, context);
     let Some(packed) = changed.map(|scalar| scalar.pack(bytes[1])) else {
         return false;
     };

@@ -137,10 +137,11 @@ pub struct Origins {
     /// The origins that are not complete.
     growing: OriginSet,
     heir: Option<Box<Heir>>,
+    admits_generations: bool,
 }
 
 impl PartialEq for Origins {
-    /// Ignores completeness and the heir, which are local knowledge.
+    /// Ignores all but the origins, because the rest is local knowledge.
     fn eq(&self, other: &Self) -> bool {
         self.list == other.list
     }
@@ -208,6 +209,17 @@ impl Origins {
         let has_changed = self.heir() != Some(&heir);
         self.heir = Some(Box::new(heir));
         has_changed
+    }
+
+    /// Whether all instances can read records that name generations (rule 24).
+    #[inline]
+    pub fn admits_generations(&self) -> bool {
+        self.admits_generations
+    }
+
+    /// Notes that all instances can read records that name generations.
+    pub fn admit_generations(&mut self) {
+        self.admits_generations = true;
     }
 
     /// Returns the index of `origin` if it is known.

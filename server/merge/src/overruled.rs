@@ -11,6 +11,7 @@ mod contest;
 mod document;
 mod expiry;
 mod found;
+mod generations;
 mod patches;
 mod record;
 mod removals;

@@ -199,6 +199,11 @@ impl<'a> Patch<'a> {
         }
     }
 
+    /// Whether it only pads a string, or asks for the right to fold it.
+    pub(crate) fn is_void(self) -> bool {
+        matches!(self, Self::Bits { count: 0, .. })
+    }
+
     /// Returns the length of a string after this patch. For registers, the string must be a dense HyperLogLog.
     pub(crate) fn length_after(self, length: usize) -> usize {
         match self {

@@ -49,6 +49,18 @@ pub enum Rule {
     EntryNumbers,
     /// Rule 17: a position counts only for the generation of the group that it was read from.
     Generations,
+    /// Rule 24: of two replacements or removals of a key, the later one wins whole.
+    LaterReplacement,
+    /// Rule 24: a `DEL` leaves an absence, and so does a write to an expired key.
+    Absences,
+    /// Rule 24: each generation expires by its own TTL.
+    OwnTtl,
+    /// Rule 24: a change to a string has the generation of its value.
+    DatedChanges,
+    /// Rule 11: a master writes a key again that it has renewed, and that another has removed as expired.
+    Restoration,
+    /// Rule 9: only the sums of origins that are over are folded.
+    EndedSums,
     /// An optimisation, not a rule: small objects are packed into one allocation. If it is disabled, every key has the
     /// general form, so that tests can compare the forms.
     Packing,

@@ -1,7 +1,8 @@
 //! Stamps and deadlines (merge-model.md, rules 11 and 15).
 //!
 //! A stamp is 48 bits of Unix milliseconds and 16 bits of counter. A deadline is at the end of its millisecond, so
-//! one comparison tells whether content was written up to the deadline. `deadline.rs` describes its counter bits.
+//! one comparison tells whether content was written up to the deadline. The upper half of the counter is left to
+//! generations (`generation.rs`).
 
 /// A reading of an instance's clock: `milliseconds << 16 | counter`.
 pub type Stamp = u64;
@@ -11,6 +12,15 @@ pub const NEVER: Stamp = u64::MAX;
 
 /// Largest Unix millisecond a deadline can name.
 pub const DEADLINE_MS_MAX: u64 = (1 << 48) - 2;
+
+/// Set in the counter of a generation.
+pub(crate) const GENERATION_BIT: u64 = 0x8000;
+
+/// Whether a stamp is a generation.
+#[inline]
+pub(crate) fn is_generation(stamp: Stamp) -> bool {
+    stamp & GENERATION_BIT != 0
+}
 
 /// Returns the first stamp of a millisecond.
 #[inline]
@@ -51,7 +61,12 @@ impl Clock {
         if self.last > now.saturating_add(stamp_of_ms(LEAD_MAX_MS)) {
             now
         } else {
-            now.max(self.last + 1)
+            let next = now.max(self.last + 1);
+            if is_generation(next) {
+                stamp_of_ms(ms_of(next) + 1)
+            } else {
+                next
+            }
         }
     }
 
@@ -60,42 +75,5 @@ impl Clock {
     pub fn tick(&mut self, now: Stamp) -> Stamp {
         self.last = self.next(now);
         self.last
-    }
-}
-
-/// The expiry of a key: the value of its TTL cell in a record.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct End {
-    /// The deadline.
-    pub deadline: Stamp,
-    /// Content up to this stamp expires at the deadline although it is stamped later: the writer of the deadline had
-    /// observed it, and its own writer's clock is ahead. 0 if there is no such content.
-    pub seen: Stamp,
-}
-
-impl End {
-    /// Returns the expiry for a key whose newest content is stamped `newest`.
-    pub(crate) fn of(deadline: Stamp, newest: Stamp) -> Self {
-        let seen = if newest > deadline { newest } else { 0 };
-        Self { deadline, seen }
-    }
-
-    /// Returns the encoded form and its length: eight bytes, or sixteen if `seen` is set.
-    pub(crate) fn encode(self) -> ([u8; 16], usize) {
-        let mut bytes = [0; 16];
-        bytes[..8].copy_from_slice(&self.deadline.to_le_bytes());
-        bytes[8..].copy_from_slice(&self.seen.to_le_bytes());
-        (bytes, if self.seen == 0 { 8 } else { 16 })
-    }
-
-    /// Reads the encoded form.
-    pub fn decode(value: &[u8]) -> Option<Self> {
-        let (deadline, rest) = value.split_first_chunk::<8>()?;
-        let seen = match rest {
-            [] => 0,
-            rest => Stamp::from_le_bytes(rest.try_into().ok()?),
-        };
-        let deadline = Stamp::from_le_bytes(*deadline);
-        Some(Self { deadline, seen })
     }
 }

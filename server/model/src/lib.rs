@@ -4,6 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+mod upkeep;
+
 use tandem_merge::context::Context;
 use tandem_merge::draft::{Draft, Objects};
 use tandem_merge::effect::{Effect, EffectReader, EffectWriter, Kind, Watermarks};
@@ -211,6 +213,14 @@ impl Site {
             overruled: Found::default(),
             disk: (Data::default(), Vec::new()),
         }
+    }
+
+    /// Lets its writes name generations, as once the level has risen (rule 24).
+    #[must_use]
+    pub fn with_generations(mut self) -> Self {
+        self.data.history.origins.admit_generations();
+        self.sync();
+        self
     }
 
     /// Returns the local origin.
@@ -454,13 +464,14 @@ impl Site {
         } = &self.data;
         let sweep = Sweep::new(history, self.own, self.server_id, &self.members, &|_| false);
         let is_due = |object: &Object| {
-            let by: Vec<Dot> = object.ttl_dots().collect();
+            let by: Vec<Dot> = object.deadline_dots().collect();
             let key = Expired {
                 end: object.deadline(),
                 by: &by,
                 is_only_here: false,
             };
-            !object.holds_content() || (key.end > 0 && key.end < now && sweep.may_remove(&key))
+            !(object.holds_content() || object.has_absence())
+                || (key.end > 0 && key.end < now && sweep.may_remove(&key))
         };
         objects
             .iter()

@@ -182,6 +182,7 @@ impl Cells {
     #[inline]
     fn announce(&self, stripe: &Stripe, hash: u64, key: &[u8], effect: &Effect<'_>) {
         if let Some(listener) = self.listener.get()
+            && !effect.is_silent()
             && !(matches!(effect, Effect::Expire { .. } | Effect::Clear { .. })
                 && stripe.has_ended(hash))
         {

@@ -53,7 +53,7 @@ pub use batch::Batch;
 pub use begin::{Repair, is_blank};
 pub use detached::{DetachedKeys, KeyVersion};
 pub use due_on_disk::Garbage;
-pub use forget::{Dropped, Ended, Found};
+pub use forget::{Dropped, Ended, Found, Unsettled};
 pub use joint::Part;
 pub use key::{Access, KeyView, LockedKey};
 pub(crate) use keyspace::digest_object;
@@ -239,6 +239,8 @@ pub struct Database {
     owes_heartbeat: AtomicBool,
     /// Whether another master waits for a local record which shows that its takeover of a string was seen.
     owes_confirmation: AtomicBool,
+    /// Whether the origin tables of all stripes admit generations.
+    admits_generations: AtomicBool,
     /// Whether records have arrived or origins have become complete since the sweeper last asked.
     has_news: AtomicBool,
     /// Number of links that send this database to other groups.

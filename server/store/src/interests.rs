@@ -26,7 +26,12 @@ pub(crate) fn may_end_wait(effect: &Effect<'_>) -> bool {
         }
         | Effect::Add { kind, .. }
         | Effect::Copy { kind, .. } => kind,
-        Effect::SetString { .. }
+        Effect::Put {
+            cell: CellId::Absence,
+            ..
+        }
+        | Effect::SetString { .. }
+        | Effect::Discard { .. }
         | Effect::Flush { .. }
         | Effect::Clear { .. }
         | Effect::Expire { .. }
@@ -233,6 +238,7 @@ mod tests {
             key,
             value,
             deadline: 0,
+            generation: 0,
             watermarks,
         };
         assert!(

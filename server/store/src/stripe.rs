@@ -311,7 +311,7 @@ impl Stripe {
             context,
         }: RecordInfo<'_>,
     ) -> Result<(Option<Bucket>, Rivals), DecodeError> {
-        if !self.interests.is_empty() {
+        if !self.interests.is_empty() && !effect.is_silent() {
             let is_seen = effect.writes_content() || self.is_shown(scope, hash, key, stamp);
             self.interests
                 .changed((hash, key), may_end_wait(effect), is_seen);

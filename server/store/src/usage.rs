@@ -343,7 +343,7 @@ impl Usage {
             return;
         }
         let old = table.take(hash);
-        let is_shown = |object: &&Object| object.shows_after(object.hidden_upto(now));
+        let is_shown = |object: &&Object| object.shows_any(now);
         let Some(object) = object.filter(is_shown) else {
             return;
         };

@@ -252,3 +252,49 @@ fn sites_merge_during_their_upgrade_after_their_logs_are_gone() -> Result<()> {
     }
     Ok(())
 }
+
+#[test]
+#[ignore = "needs TANDEM_PREVIOUS_BINARY"]
+fn a_pair_is_upgraded_during_a_cut() -> Result<()> {
+    let _story = Story::begin();
+    let ports = [ports::free()?, ports::free()?];
+    let lines = [Proxy::to_links_of(ports[0])?, Proxy::to_links_of(ports[1])?];
+    let mut sites = [
+        Site::start(1, ports[0], lines[1].port())?,
+        Site::start(2, ports[1], lines[0].port())?,
+    ];
+    let servers = sites.iter().flat_map(|it| [&it.primary, &it.replica]);
+    let instances: Vec<Instance> = servers.map(Server::instance).collect();
+    let masters = ports.map(Instance::at);
+    masters[0].ask::<()>(&["MSET", "old", "0", "ended", "0", "hits", "0"])?;
+    masters[0].ask::<()>(&["EXPIRE", "hits", "900"])?;
+    exchange(&mut sites, &instances)?;
+
+    lines.iter().for_each(Proxy::cut);
+    let writers = Writers::start("live", &masters, 2, pace());
+    for (at, site) in sites.iter_mut().enumerate() {
+        masters[at].ask::<()>(&["SET", "old", &format!("of {at}")])?;
+        masters[at].ask::<()>(&["INCR", "hits"])?;
+        upgrade(&mut site.replica)?;
+        upgrade(&mut site.primary)?;
+        writers.wait_for_more(SOME)?;
+        masters[at].ask::<()>(&["INCR", "hits"])?;
+    }
+    masters[1].ask::<()>(&["DEL", "ended"])?;
+    lines.iter().for_each(Proxy::heal);
+    exchange(&mut sites, &instances)?;
+    check_nothing_is_lost(&writers.finish()?, &instances, EQUAL_TIMEOUT)?;
+    for instance in instances {
+        let values: Vec<Option<String>> = instance.ask(&["MGET", "old", "ended", "hits"])?;
+        let wanted = [Some("of 1"), None, Some("4")];
+        ensure!(
+            values.iter().map(Option::as_deref).eq(wanted),
+            "{instance} has {values:?}"
+        );
+        ensure!(
+            instance.ask::<i64>(&["TTL", "hits"])? > 0,
+            "{instance} has lost a TTL"
+        );
+    }
+    Ok(())
+}

@@ -57,7 +57,8 @@ pub fn describe_content(
     let Some(kind) = after.kind() else {
         return false;
     };
-    let is_continued = before.kind() == Some(kind) && !before.has_expired() && !after.has_expired();
+    let is_continued =
+        before.kind() == Some(kind) && !before.hides_content() && !after.hides_content();
     let mut positions = vec![[Vec::new(), Vec::new()]; effects.len()];
     let pairs = effects.iter().zip(&mut positions);
     let effects: Option<Vec<_>> = pairs
@@ -112,7 +113,7 @@ fn touched_elements<'e>(effects: &[Effect<'e>], shown: Kind) -> Option<BTreeSet<
         let (kind, name) = match *effect {
             Effect::Put { cell, .. } | Effect::Remove { cell, .. } => match cell {
                 CellId::Element(kind, name) => (kind, name),
-                CellId::Type(_) | CellId::Ttl => continue,
+                CellId::Type(_) | CellId::Ttl | CellId::Absence => continue,
             },
             Effect::Add { kind, element, .. } => (kind, element),
             Effect::Others { kind, .. } if kind == shown => continue,

@@ -36,9 +36,10 @@ impl KeyState<'_> {
         self.object?.kind(self.now, self.origins)
     }
 
-    /// Whether the deadline of the key has passed, so that some or all of its content is hidden.
-    pub(super) fn has_expired(&self) -> bool {
-        self.object.is_some_and(|it| it.hidden_upto(self.now) != 0)
+    /// Whether some or all content of the key is hidden, because it has expired or lost.
+    pub(super) fn hides_content(&self) -> bool {
+        self.object
+            .is_some_and(|it| !it.hidden(self.now).is_nothing())
     }
 
     pub(super) fn present(&self) -> Present {

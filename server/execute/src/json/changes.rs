@@ -163,7 +163,7 @@ impl Changes {
     pub(super) fn apply(&self, key: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) {
         let deadline = self.replaces.then(|| draft.deadline(key)).flatten();
         if self.replaces {
-            draft.delete(key);
+            draft.delete_keeping_ttl(key);
         }
         // A document without the cell of its root must not be empty in between, which would end its TTL.
         let is_removal = |cell: &(&Vec<u8>, &Change)| matches!(cell.1, Change::Remove);

@@ -20,7 +20,7 @@ pub(crate) fn run(
         (CommandId::Ttl, [_, _]) => answer_time(target, TimeLeft::Seconds, reply),
         (CommandId::PTtl, [_, _]) => answer_time(target, TimeLeft::Milliseconds, reply),
         (CommandId::Del | CommandId::Unlink, [_, key]) => {
-            let is_gone = direct::delete(target.object, key, target.now, target.origins, out);
+            let is_gone = direct::delete(target.author(), key, out);
             reply.integer(is_gone.into());
         }
         (CommandId::Expire, [_, key, time]) => {
@@ -57,13 +57,6 @@ fn expire(
     if is_due(end_ms, target.now) {
         return None;
     }
-    let deadline = target.ttl().replacement(deadline_of_ms(end_ms as u64));
-    Some(direct::expire(
-        target.object,
-        key,
-        deadline,
-        target.now,
-        target.origins,
-        out,
-    ))
+    let deadline = deadline_of_ms(end_ms as u64);
+    Some(direct::expire(target.author(), key, deadline, out))
 }

@@ -34,7 +34,7 @@ pub(crate) fn spop(
         (None, false) => {}
     }
     if takes_all {
-        draft.delete(key);
+        draft.drain(key);
     }
     for member in &members {
         reply.bulk(member);

@@ -186,7 +186,7 @@ pub(super) fn xadd(
     };
     if !is_created {
         // Remove the remains of a deleted stream.
-        draft.delete(key);
+        draft.drain(key);
         configure_limits(key, env.style, draft);
     }
     if is_retirement_due(&state) {

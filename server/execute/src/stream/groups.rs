@@ -126,7 +126,7 @@ pub(super) fn xgroup(
             }
             if !is_created {
                 // Remove the remains of a deleted stream.
-                draft.delete(key);
+                draft.drain(key);
                 configure_limits(key, env.style, draft);
                 state.write(key, draft);
             } else if creates {

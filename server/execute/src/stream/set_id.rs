@@ -64,7 +64,7 @@ pub(super) fn xsetid(
     };
     if !is_created {
         // Remove the remains of a deleted stream.
-        draft.delete(args[1]);
+        draft.drain(args[1]);
     }
     let removed_max = removed.unwrap_or(StreamId::MAX);
     let lowers = last < state.last || removed_max < state.removed;

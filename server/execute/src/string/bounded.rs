@@ -167,7 +167,7 @@ pub(super) fn increx(
             let overflow = Refusal::Message("applied increment would overflow");
             let applied = options.distance(old, bound).ok_or(overflow)?;
             // Written as a value, so that two masters that both saturate do not add up to more than the bound.
-            draft.replace(key, &bound.to_text());
+            draft.set_keeping_ttl(key, &bound.to_text());
             (bound, applied)
         }
         Some(_) => {

@@ -54,7 +54,7 @@ pub(crate) fn run(
         (SetNx, [_, key, value]) => {
             let is_free = target.is_free();
             if is_free {
-                direct::set_string(target.object, key, value, NEVER, target.origins, out);
+                direct::set_string(target.author(), key, value, NEVER, out);
             }
             reply.integer(is_free.into());
         }
@@ -95,8 +95,7 @@ fn set(
     out: &mut EffectWriter,
     reply: &mut Reply<'_>,
 ) {
-    let deadline = target.ttl().replacement(deadline);
-    direct::set_string(target.object, key, value, deadline, target.origins, out);
+    direct::set_string(target.author(), key, value, deadline, out);
     reply.ok();
 }
 

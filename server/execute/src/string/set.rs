@@ -241,7 +241,7 @@ fn set_until(key: &[u8], value: &[u8], end_ms: i64, draft: &mut Draft<'_>) {
 
 fn set_keeping_expiry(key: &[u8], value: &[u8], draft: &mut Draft<'_>) {
     if draft.kind(key) == Some(Kind::String) {
-        draft.replace(key, value);
+        draft.set_keeping_ttl(key, value);
     } else {
         let deadline = draft.deadline(key).unwrap_or(NEVER);
         draft.set(key, value, deadline);

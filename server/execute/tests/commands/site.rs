@@ -47,6 +47,7 @@ impl Site {
             epoch: Epoch(1),
             incarnation: 42,
         });
+        origins.admit_generations();
         Self {
             table: BTreeMap::new(),
             origins,
@@ -60,6 +61,15 @@ impl Site {
             fast_count: 0,
             effects: Vec::new(),
         }
+    }
+
+    /// An empty database that is shared with release 0.3.0.
+    pub(crate) fn without_generations() -> Self {
+        let mut site = Self::new();
+        let mut origins = Origins::default();
+        origins.intern(site.origins.origin(site.own).expect("the local origin"));
+        site.origins = origins;
+        site
     }
 
     /// Runs one command line, quoted as for an inline command, and gives the bytes of its reply;

@@ -43,9 +43,9 @@ impl Topology {
     pub(crate) fn sites<const COUNT: usize>(self, numbers: [u32; COUNT]) -> [Site; COUNT] {
         numbers.map(|number| {
             if self != Self::Failover {
-                return Site::new(number, &numbers);
+                return Site::new(number, &numbers).with_generations();
             }
-            let mut site = Site::new(1, &[1]);
+            let mut site = Site::new(1, &[1]).with_generations();
             site.epoch = Epoch(number.into());
             site
         })

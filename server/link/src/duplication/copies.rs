@@ -86,7 +86,8 @@ fn read_surplus(database: &Database, there: &Frontier) -> Result<Option<Surplus>
         while let Some(effect) = effects.next_effect()? {
             match effect {
                 Effect::Flush { .. } => return Ok(Some(Surplus::Unsafe)),
-                Effect::Expire { .. } => {}
+                Effect::Expire { .. } | Effect::Discard { .. } => {}
+                _ if effect.is_silent() => {}
                 _ => surplus = Surplus::Writes,
             }
         }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::io;
 use tandem_merge::{Kind, Stamp};
-use tandem_proto::StoredDatabase;
 use tandem_store::{Crew, Database, Store};
 
 /// The types that keys had before a record; `None` for a key that did not exist.
@@ -33,7 +32,7 @@ pub trait Host {
 
     /// Reports that a record of the source was applied. Not called for records that were present
     /// already.
-    fn applied(&self, _database: StoredDatabase, _record: &[u8], _previous: &PreviousKinds) {}
+    fn applied(&self, _database: &Database, _record: &[u8], _previous: &PreviousKinds) {}
 
     /// Whether a full resync that discards the local state has begun but not finished. The next link continues it, even
     /// after a restart.

@@ -2,9 +2,10 @@
 //! cell, and the part of it that removals have taken. Two states of it merge by taking the later one; only readers add
 //! contributions up.
 
+use super::written::Written;
 use crate::codec::{Reader, put_varint};
 use crate::context::Context;
-use crate::effect::{Kind, Number};
+use crate::effect::{Kind, Number, Watermark};
 use crate::origin::{Dot, Origin, OriginIndex, Origins};
 use crate::stamp::Stamp;
 use smallvec::SmallVec;
@@ -20,7 +21,8 @@ pub(crate) const NO_REMOVER: Dot = Dot {
 /// One origin's contribution to one cell.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Entry {
-    /// Sequence at which this run began; a later run replaces an earlier one.
+    /// Sequence at which this run began; a later run replaces an earlier one. If the sums of several origins were folded
+    /// into it, this is `sequence` plus their number.
     pub start: u64,
     /// Sequence of the last change.
     pub sequence: u64,
@@ -50,6 +52,34 @@ impl Entry {
         }
     }
 
+    /// Creates the contribution of an [`Effect::Add`](crate::Effect::Add).
+    #[inline]
+    pub(crate) fn of_increment(start: u64, sum: Number, (dot, stamp): Written) -> Self {
+        let start = if start == 0 { dot.sequence } else { start };
+        Self::new(start, dot.sequence, sum, stamp)
+    }
+
+    /// Whether it includes the sums of other origins.
+    #[inline]
+    fn is_folded(&self) -> bool {
+        self.start > self.sequence
+    }
+
+    /// Returns the number of origins whose sums it includes.
+    pub(crate) fn origin_count(&self) -> u64 {
+        self.start.saturating_sub(self.sequence).max(1)
+    }
+
+    /// Returns the watermark that removes all of it.
+    pub(crate) fn watermark(&self, origin: Origin) -> Watermark {
+        Watermark {
+            origin,
+            start: self.start.min(self.sequence),
+            sequence: self.sequence,
+            sum: self.sum,
+        }
+    }
+
     /// Whether a part of the contribution has not been removed.
     #[inline]
     pub fn is_alive(&self) -> bool {
@@ -67,6 +97,19 @@ impl Entry {
     /// Merges two states of one origin's contribution.
     #[must_use]
     pub fn join(&self, other: &Self) -> Self {
+        if let Some(folded) = [self, other].into_iter().find(|it| it.is_folded()) {
+            // A removal that has observed the last increment has observed all that was folded into it.
+            let rank = |it: &&Self| {
+                let bits = it.sum.as_float().to_bits();
+                (
+                    it.sequence.min(folded.sequence),
+                    !it.is_alive(),
+                    it.start,
+                    bits,
+                )
+            };
+            return *std::cmp::max_by_key(self, other, rank);
+        }
         if self.start != other.start {
             return if self.start > other.start {
                 *self
@@ -94,7 +137,8 @@ impl Entry {
 
     /// Applies a watermark, unless it refers to another run or an earlier removal has gone further.
     pub(crate) fn remove(&mut self, start: u64, sequence: u64, sum: Number, remover: Dot) {
-        if self.start == start && sequence > self.removed_sequence {
+        let is_meant = self.start == start || (self.is_folded() && sequence >= self.sequence);
+        if is_meant && sequence > self.removed_sequence {
             self.removed_sequence = sequence;
             self.removed_sum = sum;
             self.remover = remover;
@@ -357,6 +401,14 @@ impl Number {
             Total::Int(sum) => i64::try_from(sum).ok().map(Self::Int),
             Total::Float(sum) => sum.is_finite().then_some(Self::Float(sum)),
         }
+    }
+
+    /// Returns the difference, or `None` if it overflows 64 bits or is not finite.
+    pub(crate) fn checked_sub(self, other: Self) -> Option<Self> {
+        self.checked_add(match other {
+            Self::Int(value) => Self::Int(value.checked_neg()?),
+            Self::Float(value) => Self::Float(-value),
+        })
     }
 
     /// Returns the text that Redis prints: integers plainly, floats with at most 17 decimals, without

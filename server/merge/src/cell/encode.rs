@@ -64,7 +64,7 @@ pub(crate) fn take_entry(
 ) -> Result<(OriginIndex, Entry), DecodeError> {
     let origin = take_origin(reader, map)?;
     let (start, sequence) = (reader.varint("start")?, reader.varint("sequence")?);
-    if start == 0 || sequence < start {
+    if start == 0 || sequence == 0 {
         return Err(reader.error("contribution in order"));
     }
     let sum = Number::decode(reader)?;
@@ -116,6 +116,11 @@ impl<'a> Cell<'a> {
         } else {
             Ok(cell)
         }
+    }
+
+    /// Whether a cell that this process has encoded has a write.
+    pub(crate) fn has_stored_write(bytes: &[u8]) -> bool {
+        bytes[0] > 0
     }
 
     /// Reads a cell that this process has encoded.

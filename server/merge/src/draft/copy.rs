@@ -1,7 +1,7 @@
 //! RENAME and COPY. The record lists all elements, or refers to the source (merge-model.md, rule 19).
 
-use super::Draft;
 use super::pending::{Pending, Reference};
+use super::{Change, Draft};
 use crate::document;
 use crate::effect::Kind;
 use crate::position::Side;
@@ -9,7 +9,7 @@ use crate::record::RECORD_BYTES_MAX;
 use crate::stamp::{NEVER, Stamp};
 use siphasher::sip::SipHasher13;
 
-impl Draft<'_> {
+impl<'o> Draft<'o> {
     /// `RENAME`: replaces `dst` by the visible content of `src`. Returns false if `src` is not visible.
     pub fn rename(&mut self, src: &[u8], dst: &[u8]) -> bool {
         if src == dst {
@@ -55,9 +55,14 @@ impl Draft<'_> {
             }
         }
         if take {
-            self.clear(src);
+            self.clear(src).replace();
         }
-        self.clear(dst);
+        let is_rewritten = src == dst && !self.is_reference(dst);
+        if is_rewritten {
+            self.delete_keeping_ttl(dst);
+        } else {
+            self.clear(dst).replace();
+        }
         let origins = self.origins;
         let mut pending = self.pending(dst);
         if kind == Kind::List {
@@ -91,7 +96,7 @@ impl Draft<'_> {
         if kind == Kind::Json && !moves && self.concurrency.is_possible() {
             return false;
         }
-        let is_as_stored = !self.keys.contains(src) && source.hidden_upto(self.now) == 0;
+        let is_as_stored = !self.keys.contains(src) && source.hidden(self.now).is_nothing();
         let is_collection = kind != Kind::String && !source.has_other_than(kind);
         if src == dst || !is_as_stored || !is_collection || !self.objects.may_refer_to(source) {
             return false;
@@ -106,28 +111,31 @@ impl Draft<'_> {
             kind,
             moves,
         });
+        pending.is_replaced = true;
         pending.order = self.changes;
         if let Some(replaced) = self.keys.remove(dst) {
             self.bytes -= replaced.bytes;
         }
         self.keys.get_or_insert(dst, || Box::new(pending));
         if moves {
-            self.pending(src).clear();
+            self.pending(src).replace();
         }
         true
     }
 
-    fn is_reference(&self, key: &[u8]) -> bool {
+    pub(super) fn is_reference(&self, key: &[u8]) -> bool {
         let pending = self.keys.get(key);
         pending.is_some_and(|pending| pending.reference.is_some())
     }
 
     /// Removes a key without expanding a reference first.
-    pub(super) fn clear(&mut self, key: &[u8]) {
+    pub(super) fn clear(&mut self, key: &[u8]) -> Change<'_, 'o> {
         if self.is_reference(key) {
             self.keys.remove(key);
         }
-        self.pending(key).clear();
+        let mut pending = self.pending(key);
+        pending.clear();
+        pending
     }
 
     /// Sets the deadline of a key that is a reference. Returns false for any other key.

@@ -1,31 +1,36 @@
 //! The hot path: single commands without a [`Draft`](super::Draft). They produce the same effects straight from the
 //! stored object, and avoid allocations unless a watermark is needed.
 
-use super::addition::{AddError, Adder, Addition, addition, parts_with_addition};
+use super::addition::{
+    AddError, Adder, Addition, addition, fold_ended_sums, increment, parts_with_addition,
+};
+use super::author::Author;
+use super::naming::{Namer, Touch};
 use super::roster::Stored;
-use super::ttl::ObservedTtl;
 use crate::cell::counter::Amount;
 use crate::concurrency::Concurrency;
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Number, Watermarks};
+use crate::end::End;
+use crate::generation::Span;
+use crate::hidden::{Hidden, NOTHING};
 use crate::object::{Object, Observed};
 use crate::origin::{OriginIndex, Origins};
 use crate::position::{self, Inserter, Side};
-use crate::stamp::{End, NEVER, Stamp};
+use crate::stamp::Stamp;
 use tandem_proto::number::parse_i64;
 
 /// The key that a command operates on, with its stored object.
 struct Operand<'a> {
-    object: Option<&'a Object>,
+    author: Author<'a>,
     key: &'a [u8],
-    now: Stamp,
-    origins: &'a Origins,
 }
 
-impl Operand<'_> {
+impl<'a> Operand<'a> {
+    #[inline]
     fn watermarks(&self, scope: Observed<'_>) -> Vec<u8> {
         let mut watermarks = Vec::new();
-        if let Some(object) = self.object {
-            object.observed_watermarks(scope, false, self.origins, &mut watermarks);
+        if let Some(object) = self.author.object {
+            object.observed_watermarks(scope, false, self.author.origins, &mut watermarks);
         }
         watermarks
     }
@@ -38,44 +43,42 @@ impl Operand<'_> {
         });
     }
 
-    fn remove_expired(&self, hide: Stamp, out: &mut EffectWriter) {
-        if hide > 0 {
-            let watermarks = self.watermarks(Observed::UpTo(hide));
+    fn remove_expired(&self, hide: &Hidden, out: &mut EffectWriter) {
+        if !hide.is_nothing() {
+            let watermarks = self.watermarks(Observed::Hidden(hide));
             out.push(&Effect::Expire {
                 key: self.key,
-                end: hide,
+                end: hide.most(),
                 watermarks: Watermarks(&watermarks),
             });
         }
     }
 
     /// Emits the effects that must precede a write of type `kind`. The key must have that type (`shown`) or be
-    /// invisible. Returns the object unless it was cleared, and the stamp up to which its content has expired.
+    /// invisible. Returns the object unless it was cleared, and its hidden content.
+    #[inline]
     fn prepare_write(
         &self,
-        kind: Kind,
+        (kind, touch): (Kind, Touch),
         shown: bool,
-        ttl: ObservedTtl<'_>,
         out: &mut EffectWriter,
-    ) -> (Option<&Object>, Stamp) {
-        let key = self.key;
-        let mut left = self.object;
-        let hide = left.map_or(0, |object| object.hidden_upto(self.now));
-        if shown && hide > 0 {
-            self.remove_expired(hide, out);
-            ttl.restore(out);
-        } else if shown {
-            // A command that writes several times repeats the deadline once.
-            if out.is_empty() {
-                ttl.repeat(out);
-            }
-        } else if left.take().is_some() {
-            self.clear(out);
-            if hide > 0 {
-                ttl.mark_as_expired(key, hide, out);
-            }
+    ) -> (Option<&'a Object>, Hidden) {
+        let (author, key) = (self.author, self.key);
+        let hide = author
+            .object
+            .map_or_default(|object| object.hidden(author.now));
+        if !shown {
+            self.create((kind, touch), &hide, out);
+            return (None, hide);
         }
-        if left.is_some_and(|object| object.has_other_than(kind)) {
+        // A command that writes several times repeats the deadline once.
+        if out.is_empty() || !hide.is_nothing() {
+            self.proceed((kind, touch), &hide, out);
+        }
+        if author
+            .object
+            .is_some_and(|object| object.has_other_than(kind))
+        {
             let watermarks = self.watermarks(Observed::OtherThan(kind));
             out.push(&Effect::Others {
                 key,
@@ -83,16 +86,50 @@ impl Operand<'_> {
                 watermarks: Watermarks(&watermarks),
             });
         }
-        if !shown {
-            let (cell, watermarks) = (CellId::Type(kind), Watermarks::default());
-            out.push(&Effect::Put {
-                key,
-                cell,
-                value: &[],
-                watermarks,
-            });
+        (author.object, hide)
+    }
+
+    /// Precedes a write to a visible key.
+    #[inline]
+    fn proceed(&self, what: (Kind, Touch), hide: &Hidden, out: &mut EffectWriter) {
+        match self.author.namer(self.key) {
+            Some(namer) => _ = namer.proceed(what, hide, false, out),
+            None if hide.is_nothing() => self.author.repeat(out),
+            None => {
+                self.remove_expired(hide, out);
+                self.author.restore(out);
+            }
         }
-        (left, hide)
+    }
+
+    /// Precedes a write to an invisible key.
+    fn create(&self, (kind, touch): (Kind, Touch), hide: &Hidden, out: &mut EffectWriter) {
+        if self.author.object.is_some() {
+            self.clear(out);
+            if !hide.is_nothing() {
+                self.author.report_expiry(self.key, hide, out);
+            }
+        }
+        match self.author.namer(self.key) {
+            Some(namer) => _ = namer.create((kind, touch), out),
+            None => self.put(None, CellId::Type(kind), &[], out),
+        }
+    }
+
+    /// Removes the contributions to an element, which takes a write or a removal of its value.
+    fn remove_sums(&self, object: &Object, (kind, element): (Kind, &[u8]), out: &mut EffectWriter) {
+        let (cell, origins) = (CellId::Element(kind, element), self.author.origins);
+        match object
+            .cell(kind, element, origins)
+            .winner(&NOTHING, origins)
+        {
+            Some(value) => self.put(Some(object), cell, &value, out),
+            None => out.push(&Effect::Remove {
+                key: self.key,
+                cell,
+                watermarks: Watermarks::default(),
+            }),
+        }
     }
 
     fn put(&self, left: Option<&Object>, cell: CellId<'_>, value: &[u8], out: &mut EffectWriter) {
@@ -111,71 +148,56 @@ impl Operand<'_> {
     }
 }
 
-/// `SET`. `deadline` is [`NEVER`] without a TTL, and must not be in the past.
+/// `SET`. `deadline` is [`NEVER`](crate::NEVER) without a TTL, and must not be in the past.
 #[inline]
 pub fn set_string(
-    object: Option<&Object>,
+    author: Author<'_>,
     key: &[u8],
     value: &[u8],
     deadline: Stamp,
-    origins: &Origins,
     out: &mut EffectWriter,
 ) {
-    let mut watermarks = Vec::new();
-    if let Some(object) = object {
-        object.observed_watermarks(Observed::All, false, origins, &mut watermarks);
-    }
+    // It takes all that was observed, so only what is to come decides whether it needs a name.
+    let (deadline, generation) = if author.names_new_keys() {
+        (deadline, Namer { author, key }.replacing_generation())
+    } else {
+        (author.replacement(deadline), 0)
+    };
     out.push(&Effect::SetString {
         key,
         value,
         deadline,
-        watermarks: Watermarks(&watermarks),
+        generation,
+        watermarks: Watermarks(&Operand { author, key }.watermarks(Observed::All)),
     });
-}
-
-/// `SET KEEPTTL`, `APPEND`, `SETRANGE`: replaces the value of a string without writing its type or TTL. Any other key
-/// becomes a string.
-pub fn replace(
-    ttl: ObservedTtl<'_>,
-    key: &[u8],
-    value: &[u8],
-    origins: &Origins,
-    out: &mut EffectWriter,
-) {
-    let ObservedTtl { object, now, .. } = ttl;
-    if object.and_then(|object| object.kind(now, origins)) == Some(Kind::String) {
-        put_elements(ttl, key, Kind::String, &[(&[], value)], origins, out);
-        return;
-    }
-    let shown = object.filter(|object| object.kind(now, origins).is_some());
-    let deadline = shown
-        .and_then(|object| object.visible_deadline(now))
-        .unwrap_or(NEVER);
-    set_string(object, key, value, deadline, origins, out);
 }
 
 /// `HSET`, `SADD`, `ZADD` of one or more elements with distinct names. Returns false if the key has another type.
 /// [`place_fields`] has to follow for the new fields of a hash.
 pub fn put_elements(
-    ttl: ObservedTtl<'_>,
+    author: Author<'_>,
     key: &[u8],
     kind: Kind,
     elements: &[(&[u8], &[u8])],
-    origins: &Origins,
     out: &mut EffectWriter,
 ) -> bool {
-    let ObservedTtl { object, now, .. } = ttl;
+    let Author {
+        object,
+        now,
+        origins,
+        ..
+    } = author;
     let shown = object.and_then(|object| object.kind(now, origins));
     if shown.is_some_and(|shown| shown != kind) {
         return false;
     }
-    let operand = Operand {
-        object,
-        key,
-        now,
-        origins,
+    let operand = Operand { author, key };
+    let touch = if kind == Kind::String {
+        Touch::Text
+    } else {
+        Touch::Parts
     };
-    let (left, _) = operand.prepare_write(kind, shown.is_some(), ttl, out);
+    let (left, _) = operand.prepare_write((kind, touch), shown.is_some(), out);
     for (name, value) in elements {
         operand.put(left, CellId::Element(kind, name), value, out);
     }
@@ -200,28 +222,28 @@ pub fn place_fields(
     stored.write_roster(key, count + added.len(), |_| true, added, out);
 }
 
-/// `LPUSH`, `RPUSH` of one or more values. Returns the new length, or `None` if the key has another type.
+/// `LPUSH`, `RPUSH` of one or more values. Returns the new length, or `None` if the key has another type or the author
+/// has no origin.
 pub fn push(
-    ttl: ObservedTtl<'_>,
+    author: Author<'_>,
     key: &[u8],
     side: Side,
     values: &[&[u8]],
-    own: OriginIndex,
-    origins: &Origins,
     out: &mut EffectWriter,
 ) -> Option<usize> {
-    let ObservedTtl { object, now, .. } = ttl;
+    let own = author.own?;
+    let Author {
+        object,
+        now,
+        origins,
+        ..
+    } = author;
     let shown = object.and_then(|object| object.kind(now, origins));
     if shown.is_some_and(|shown| shown != Kind::List) {
         return None;
     }
-    let operand = Operand {
-        object,
-        key,
-        now,
-        origins,
-    };
-    let (left, hide) = operand.prepare_write(Kind::List, shown.is_some(), ttl, out);
+    let operand = Operand { author, key };
+    let (left, hide) = operand.prepare_write((Kind::List, Touch::Parts), shown.is_some(), out);
     let end = left.and_then(|object| object.list_end(side));
     let mut name = Vec::with_capacity(16);
     for (index, value) in (0..).zip(values) {
@@ -233,7 +255,7 @@ pub fn push(
         inserter.pushed(end.map(|(name, _)| name), side, &mut name);
         operand.put(None, CellId::Element(Kind::List, &name), value, out);
     }
-    Some(left.map_or(0, |object| object.count_after(Kind::List, hide)) + values.len())
+    Some(left.map_or(0, |object| object.count_after(Kind::List, &hide)) + values.len())
 }
 
 /// `LPOP`, `RPOP` of one element, which is returned. The key must hold [only](Object::is_only) a list.
@@ -258,13 +280,9 @@ pub fn remove(
     out: &mut EffectWriter,
 ) {
     let key = object.key();
-    let operand = Operand {
-        object: Some(object),
-        key,
-        now,
-        origins,
-    };
-    if object.count_after(kind, 0) == 1 {
+    let author = Author::alone(Some(object), now, origins);
+    let operand = Operand { author, key };
+    if object.count_after(kind, &NOTHING) == 1 {
         operand.clear(out);
     } else if kind == Kind::List {
         let mut position = Vec::new();
@@ -281,25 +299,25 @@ pub fn remove(
 }
 
 /// `INCRBY`, `HINCRBY`, `ZINCRBY` and their float forms. Returns the new visible value.
-#[expect(
-    clippy::too_many_arguments,
-    reason = "the hot path borrows everything one by one"
-)]
 pub fn add(
-    ttl: ObservedTtl<'_>,
+    author: Author<'_>,
     key: &[u8],
     kind: Kind,
     element: &[u8],
     delta: Number,
-    own: Option<OriginIndex>,
-    origins: &Origins,
     out: &mut EffectWriter,
 ) -> Result<Number, AddError> {
-    let ObservedTtl { object, now, .. } = ttl;
+    let (own, operand) = (author.own, Operand { author, key });
+    let Author {
+        object,
+        now,
+        origins,
+        ..
+    } = author;
     if let (Kind::String, Number::Int(delta)) = (kind, delta)
         && let Some((start, sum, value)) = increment_packed(object, delta, own, now)
     {
-        ttl.repeat(out);
+        operand.proceed((kind, Touch::Parts), &NOTHING, out);
         let sum = Number::Int(sum);
         out.push(&Effect::Add {
             key,
@@ -310,27 +328,33 @@ pub fn add(
         });
         return Ok(Number::Int(value));
     }
+    if let (Kind::String, Number::Int(delta)) = (kind, delta)
+        && let Some(value) = increment_shared(&operand, delta, out)
+    {
+        return Ok(Number::Int(value));
+    }
     let shown = object.and_then(|object| object.kind(now, origins));
     if shown.is_some_and(|shown| shown != kind) || kind == Kind::Set {
         return Err(AddError::WrongType);
     }
     let seen = object.filter(|_| shown.is_some());
     let old = seen.map_or(Amount::Absent, |object| {
-        let hide = object.hidden_upto(now);
+        let hide = &object.hidden(now);
         object.parts(kind, element, hide, origins).amount(kind)
     });
     let target = sum(kind, old, delta)?;
-    let operand = Operand {
-        object,
-        key,
-        now,
-        origins,
-    };
-    let (left, hide) = operand.prepare_write(kind, shown.is_some(), ttl, out);
-    let concurrency = ttl.concurrency;
+    let hide = &seen.map_or_default(|object| object.hidden(now));
+    let concurrency = author.concurrency;
     let adder = Adder { own, concurrency };
-    let addition = addition(left, kind, element, delta, adder, hide, origins)
+    let addition = addition(seen, kind, element, delta, adder, hide, origins)
         .filter(|_| target.is_contribution);
+    let writes_text = kind == Kind::String && addition.is_none_or(|it| it.folds);
+    let touch = if writes_text {
+        Touch::Text
+    } else {
+        Touch::Parts
+    };
+    let (left, _) = operand.prepare_write((kind, touch), shown.is_some(), out);
     let Some(addition) = addition else {
         let value = crate::cell::counter::value_of(kind, target.value);
         operand.put(left, CellId::Element(kind, element), &value, out);
@@ -342,17 +366,10 @@ pub fn add(
     if addition.folds
         && let Some(object) = left
     {
-        // Only a write or a removal of the value takes the contributions.
-        let cell = CellId::Element(kind, element);
-        let watermarks = Watermarks::default();
-        match object.cell(kind, element, origins).winner(0, origins) {
-            Some(value) => operand.put(left, cell, &value, out),
-            None => out.push(&Effect::Remove {
-                key,
-                cell,
-                watermarks,
-            }),
-        }
+        operand.remove_sums(object, (kind, element), out);
+    } else if let Some(object) = left.filter(|_| concurrency.is_possible() && hide.is_nothing()) {
+        let cell = object.cell(kind, element, origins);
+        fold_ended_sums((key, kind, element), &cell, own, origins, out);
     }
     let Addition { start, sum, .. } = addition;
     out.push(&Effect::Add {
@@ -391,77 +408,120 @@ fn increment_packed(
     Some((counter.start, sum, value))
 }
 
-/// `DEL`. Returns whether the key was visible.
-pub fn delete(
-    object: Option<&Object>,
-    key: &[u8],
-    now: Stamp,
-    origins: &Origins,
-    out: &mut EffectWriter,
-) -> bool {
-    if object
-        .and_then(|object| object.kind(now, origins))
-        .is_none()
-    {
-        return false;
-    }
-    Operand {
-        object,
+/// `INCR` of a counter that several masters write. Returns the new value, or `None` for other keys and on overflow.
+fn increment_shared(operand: &Operand<'_>, delta: i64, out: &mut EffectWriter) -> Option<i64> {
+    let Operand { author, key } = *operand;
+    let object = author.object.filter(|_| author.concurrency.is_possible())?;
+    let cell = object.shared_counter(author.now)?;
+    let (start, sum, value) = increment(&cell, author.own?, delta)?;
+    let (kind, element) = (Kind::String, &[][..]);
+    operand.proceed((kind, Touch::Parts), &NOTHING, out);
+    fold_ended_sums((key, kind, element), &cell, author.own, author.origins, out);
+    out.push(&Effect::Add {
         key,
-        now,
-        origins,
+        kind,
+        element,
+        start,
+        sum: Number::Int(sum),
+    });
+    Some(value)
+}
+
+/// `DEL`. Returns whether the key was visible. If not, there can be effects all the same: another master may have
+/// written the key before.
+#[inline]
+pub fn delete(author: Author<'_>, key: &[u8], out: &mut EffectWriter) -> bool {
+    let is_shown = author.kind().is_some();
+    let namer = author.namer(key).filter(Namer::leaves_absences);
+    if is_shown || (namer.is_some() && author.object.is_some()) {
+        Operand { author, key }.clear(out);
     }
-    .clear(out);
-    true
+    if let Some(namer) = namer {
+        namer.note_removal(out);
+    }
+    is_shown
 }
 
 /// `EXPIRE`. A past deadline deletes the key. Returns whether the key was visible.
-pub fn expire(
-    object: Option<&Object>,
-    key: &[u8],
-    deadline: Stamp,
-    now: Stamp,
-    origins: &Origins,
-    out: &mut EffectWriter,
-) -> bool {
-    let Some(shown) = object.filter(|object| object.kind(now, origins).is_some()) else {
+pub fn expire(author: Author<'_>, key: &[u8], deadline: Stamp, out: &mut EffectWriter) -> bool {
+    let Some((object, kind)) = author.object.zip(author.kind()) else {
         return false;
     };
-    let operand = Operand {
-        object,
-        key,
-        now,
-        origins,
-    };
-    if deadline < now {
-        operand.clear(out);
+    if deadline < author.now {
+        return delete(author, key, out);
+    }
+    let hide = &object.hidden(author.now);
+    if let Some(namer) = author.namer(key) {
+        let generations = namer.proceed((kind, Touch::NoContent), hide, true, out);
+        namer.put_ttl(deadline, generations, out);
     } else {
-        operand.remove_expired(shown.hidden_upto(now), out);
-        let (value, length) = End::of(deadline, shown.newest()).encode();
+        let operand = Operand { author, key };
+        operand.remove_expired(hide, out);
+        let (value, length) = End::of(author.replacement(deadline), object.newest()).encode();
         operand.put(None, CellId::Ttl, &value[..length], out);
     }
     true
 }
 
-/// Removes the expired content of a key (rule 11), or type and TTL cells that have no content left.
-pub fn sweep(object: &Object, now: Stamp, origins: &Origins, out: &mut EffectWriter) {
-    let operand = Operand {
-        object: Some(object),
-        key: object.key(),
-        now,
-        origins,
-    };
-    match object.hidden_upto(now) {
-        0 => operand.clear(out),
-        hide => {
-            operand.remove_expired(hide, out);
-            let ttl = ObservedTtl {
-                object: Some(object),
-                now,
-                concurrency: Concurrency::Always,
-            };
-            ttl.restore(out);
+/// Removes the hidden content of a key (rule 11), or type and TTL cells that have no content left.
+pub fn sweep(author: Author<'_>, out: &mut EffectWriter) {
+    let Some(object) = author.object else { return };
+    let (key, hide) = (object.key(), &object.hidden(author.now));
+    let operand = Operand { author, key };
+    if hide.is_nothing() {
+        return operand.clear(out);
+    }
+    let namer = object.is_named().then_some(Namer { author, key });
+    match (namer, author.kind()) {
+        (Some(namer), Some(kind)) => _ = namer.proceed((kind, Touch::NoContent), hide, false, out),
+        (Some(namer), None) if !hide.is_uniform() => {
+            namer.discard(hide, Span::NONE, out);
+            if hide.has_expired() {
+                operand.remove_expired(hide, out);
+            }
         }
+        _ => {
+            operand.remove_expired(hide, out);
+            let concurrency = Concurrency::Always;
+            Author {
+                concurrency,
+                ..author
+            }
+            .restore(out);
+        }
+    }
+}
+
+/// Follows the [`sweep`] of a key that not every master has confirmed. If the key had replaced another, an earlier
+/// replacement may still arrive, and has to lose.
+pub fn outlast_rivals(author: Author<'_>, out: &mut EffectWriter) {
+    let Some(object) = author.object.filter(|it| it.is_named()) else {
+        return;
+    };
+    let (key, (_, floor)) = (object.key(), object.expired_generations(author.now));
+    if floor > 0 && author.kind().is_none() {
+        Namer { author, key }.note_expiry(&object.hidden(author.now), out);
+    }
+}
+
+/// Removes the absences of a key, and the content that has lost. Every master must have observed them (rule 24).
+pub fn settle(author: Author<'_>, out: &mut EffectWriter) {
+    let Some(object) = author.object else { return };
+    let (key, hide) = (object.key(), &object.hidden(author.now));
+    let namer = Namer { author, key };
+    match author.kind() {
+        Some(kind) if !hide.is_nothing() || namer.is_divided() => {
+            namer.proceed((kind, Touch::Parts), hide, false, out);
+        }
+        None if !hide.is_nothing() => {
+            namer.discard(hide, Span::NONE, out);
+            namer.note_expiry(hide, out);
+        }
+        _ => {}
+    }
+    // The removal of expired content has left a new absence in their place.
+    if !(hide.has_expired() && namer.leaves_absences()) {
+        namer.remove_absences(out);
     }
 }
 

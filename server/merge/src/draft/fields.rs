@@ -5,6 +5,7 @@ use super::pending::Pending;
 use crate::concurrency::Concurrency;
 use crate::deadline::Deadline;
 use crate::effect::Kind;
+use crate::hidden::NOTHING;
 use crate::object::Object;
 use crate::object::fields::{FieldEnd, expiry_name, requested, schedule_name};
 use crate::origin::Origins;
@@ -65,8 +66,8 @@ impl Pending<'_> {
     pub(super) fn keep_expired_fields(&mut self) {
         if let Some(base) = self.base
             && base.next_field_expiry() < self.now
-            && self.hide == 0
-            && base.has_visible(Kind::Hash, 0)
+            && self.hide.is_nothing()
+            && base.has_visible(Kind::Hash, &NOTHING)
             && !base.has_other_type(Kind::Hash)
         {
             self.keeps_expired_fields = true;
@@ -80,7 +81,7 @@ impl Pending<'_> {
             return true;
         };
         self.base_of(Kind::Hash).is_some_and(|base| {
-            let stored = base.count_after(Kind::Hash, self.hide);
+            let stored = base.count_after(Kind::Hash, &self.hide);
             let spare = stored.checked_sub(needed + 1);
             spare.is_some_and(|spare| !base.has_more_due_than(spare, self.now))
         })
@@ -197,7 +198,7 @@ impl Pending<'_> {
             .touched(Kind::Hash, field)
             .is_none_or(|one| !one.replaced);
         let value = match self.base_of(Kind::Hash) {
-            Some(base) if is_kept => base.field_write(field, self.hide, origins),
+            Some(base) if is_kept => base.field_write(field, &self.hide, origins),
             _ => None,
         };
         let seen = value.map_or(0, |value| value.stamp);

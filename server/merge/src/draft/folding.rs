@@ -16,7 +16,7 @@ use crate::effect::Kind;
 use crate::object::{Object, Table};
 use crate::origin::{Dot, Heir, Origin, Origins};
 use crate::patch::{self, Patch};
-use crate::stamp::{Stamp, ms_of};
+use crate::stamp::{Stamp, ms_of, stamp_of_ms};
 
 /// Time after which a takeover may be replaced, because its writer may be idle or its confirmation lost.
 const TAKEOVER_TIMEOUT_MS: u64 = 2_000;
@@ -29,6 +29,8 @@ const DOUBLINGS_MAX: u64 = 10;
 pub(super) struct Patcher<'a> {
     pub(super) own: Origin,
     pub(super) concurrency: Concurrency,
+    /// Whether its changes have the stamp of their generation (rule 24).
+    pub(super) is_dated: bool,
     pub(super) origins: &'a Origins,
     /// Whether every other master has observed a local record.
     pub(super) is_confirmed: &'a dyn Fn(Dot) -> bool,
@@ -67,8 +69,8 @@ impl Takeover {
         };
         Some(Self {
             dot: latest.dot,
-            stamp: latest.stamp,
-            failures: bits.min(DOUBLINGS_MAX),
+            stamp: latest.stamp.max(stamp_of_ms(ms_of(bits))),
+            failures: (bits & u64::from(u8::MAX)).min(DOUBLINGS_MAX),
             is_contested: cell.dots.len() > 1,
         })
     }
@@ -162,10 +164,16 @@ impl<'o> StoredString<'o> {
             Some(takeover) if takeover.may_be_replaced(patcher, now) => takeover.failures + 1,
             Some(_) => return None,
         };
+        // The stamp of a dated patch does not tell its age.
+        let time = if patcher.is_dated {
+            stamp_of_ms(ms_of(now))
+        } else {
+            0
+        };
         Some(Patch::Bits {
             offset: 0,
             count: 0,
-            bits: failures,
+            bits: time | failures,
         })
     }
 

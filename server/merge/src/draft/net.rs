@@ -2,16 +2,18 @@
 //! cells, roster and increments. Keys follow the order in which they were written, which is the order in which they
 //! wake blocked clients.
 
-use super::Draft;
-use super::addition::Addition;
+use super::addition::{Addition, fold_ended_sums};
+use super::author::Author;
 use super::name_map::NameMap;
+use super::naming::{Namer, Touch};
 use super::pending::{Pending, Reference, Touched, kinds};
-use super::ttl::ObservedTtl;
+use super::{Draft, direct};
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Watermarks};
+use crate::end::End;
 use crate::object::{Object, Observed};
 use crate::origin::Origins;
 use crate::position::{self, Side};
-use crate::stamp::{End, NEVER, Stamp};
+use crate::stamp::{NEVER, Stamp, ms_of};
 use smallvec::SmallVec;
 
 impl Draft<'_> {
@@ -33,15 +35,11 @@ impl Draft<'_> {
         }
         let mut watermarks = Vec::new();
         for (key, pending) in keys {
-            let ttl = ObservedTtl {
-                object: pending.reference.map_or(pending.base, |it| it.replaced),
-                now: self.now,
-                concurrency: self.concurrency,
-            };
+            let object = pending.reference.map_or(pending.base, |it| it.replaced);
             let mut writer = KeyEffects {
                 key,
                 pending,
-                ttl,
+                author: self.author(object),
                 origins: self.origins,
                 watermarks: &mut watermarks,
                 out,
@@ -73,16 +71,25 @@ impl Pending<'_> {
             .filter(|(_, cells)| !cells.is_empty())
     }
 
-    /// Whether content is written, while the TTL of the base stays.
-    fn writes_under_stored_ttl(&self) -> bool {
-        if self.ttl.is_some() {
-            return false;
-        }
+    /// Whether any element is written or incremented.
+    fn writes_content(&self) -> bool {
         let mut cells = self
             .written()
             .filter(|(kind, _)| *kind != Kind::FieldExpiry)
             .flat_map(|(_, cells)| cells.iter());
         !self.patches.is_empty() || cells.any(|(_, touched)| touched.has_value())
+    }
+
+    fn touch(&self) -> Touch {
+        let value = self.touched(Kind::String, &[]);
+        let writes_text = !self.patches.is_empty() || value.is_some_and(|it| it.put.is_some());
+        if writes_text && !self.adds_members {
+            Touch::Text
+        } else if self.writes_content() {
+            Touch::Parts
+        } else {
+            Touch::NoContent
+        }
     }
 
     /// Returns value and deadline if the net change is that of a single `SET`.
@@ -100,7 +107,7 @@ impl Pending<'_> {
 struct KeyEffects<'a, 'o> {
     key: &'a [u8],
     pending: &'a Pending<'o>,
-    ttl: ObservedTtl<'o>,
+    author: Author<'o>,
     origins: &'a Origins,
     watermarks: &'a mut Vec<u8>,
     out: &'a mut EffectWriter,
@@ -118,15 +125,10 @@ impl KeyEffects<'_, '_> {
     fn write(&mut self, flushed: bool) {
         let pending = self.pending;
         let key = self.key;
-        if let Some((value, deadline)) = pending.is_set() {
-            self.observe(Observed::All);
-            let watermarks = Watermarks(self.watermarks);
-            self.out.push(&Effect::SetString {
-                key,
-                value,
-                deadline: self.ttl.replacement(deadline),
-                watermarks,
-            });
+        let namer = self.author.namer(key);
+        let set = pending.is_set();
+        if let Some((value, deadline)) = set.filter(|_| pending.is_replaced || namer.is_none()) {
+            direct::set_string(self.author, key, value, deadline, self.out);
             self.write_adds();
             return;
         }
@@ -137,37 +139,12 @@ impl KeyEffects<'_, '_> {
                 watermarks: Watermarks(self.watermarks),
             });
             if pending.has_removed_expired {
-                self.ttl.mark_as_expired(key, pending.hide, self.out);
+                self.author.report_expiry(key, &pending.hide, self.out);
             }
         }
-        self.keep_ttl();
-        for kind in kinds(pending.swept) {
-            self.observe(Observed::OtherThan(kind));
-            self.out.push(&Effect::Others {
-                key,
-                kind,
-                watermarks: Watermarks(self.watermarks),
-            });
-        }
-        for kind in kinds(pending.types) {
-            let (cell, watermarks) = (CellId::Type(kind), Watermarks::default());
-            self.out.push(&Effect::Put {
-                key,
-                cell,
-                value: &[],
-                watermarks,
-            });
-        }
-        if let Some(deadline) = pending.ttl {
-            let (value, length) = self.end(deadline).encode();
-            let value = &value[..length];
-            let watermarks = Watermarks::default();
-            self.out.push(&Effect::Put {
-                key,
-                cell: CellId::Ttl,
-                value,
-                watermarks,
-            });
+        match namer {
+            Some(namer) => self.write_named_head(namer),
+            None => self.write_head(),
         }
         for (name, value) in pending.patches.iter() {
             self.out.push(&Effect::Put {
@@ -188,39 +165,131 @@ impl KeyEffects<'_, '_> {
         self.write_adds();
     }
 
+    /// Writes type and TTL, with their generations.
+    fn write_named_head(&mut self, namer: Namer<'_>) {
+        let (pending, author) = (self.pending, self.author);
+        let shown = author
+            .object
+            .and_then(|it| it.kind_after(&pending.hide, author.origins));
+        let ms = |deadline: Option<Stamp>| deadline.map(ms_of);
+        let deadline = pending.visible_deadline(author.now);
+        let keeps_ttl = pending.keeps_ttl && ms(deadline) == ms(namer.deadline());
+        let touch = pending.touch();
+        self.write_others();
+        let (generations, ttl) = match (kinds(pending.types).next(), shown) {
+            (Some(kind), _) if pending.is_replaced => {
+                let ttl = deadline.filter(|_| !keeps_ttl);
+                (namer.replace(kind, keeps_ttl, self.out), ttl)
+            }
+            (Some(kind), _) if pending.is_cleared => {
+                (namer.create((kind, touch), self.out), deadline)
+            }
+            (Some(kind), _) => (namer.create((kind, touch), self.out), pending.ttl),
+            (None, _) if pending.is_cleared => {
+                if pending.is_replaced && namer.leaves_absences() {
+                    namer.note_removal(self.out);
+                }
+                return;
+            }
+            (None, Some(kind)) if pending.keeps_ttl => {
+                let kept = namer.current(kind).filter(|_| keeps_ttl);
+                if !pending.hide.is_nothing() {
+                    namer.discard(&pending.hide, kept.map_or_default(|it| it.span), self.out);
+                }
+                let ttl = kept.is_none().then(|| deadline.unwrap_or(NEVER));
+                (namer.replace(kind, keeps_ttl, self.out), ttl)
+            }
+            (None, Some(kind)) => {
+                let sets_ttl = pending.ttl.is_some();
+                if touch == Touch::NoContent && !sets_ttl && !pending.has_removed_expired {
+                    return;
+                }
+                let named = namer.proceed((kind, touch), &pending.hide, sets_ttl, self.out);
+                (named, pending.ttl)
+            }
+            (None, None) => {
+                if pending.has_removed_expired {
+                    direct::sweep(author, self.out);
+                }
+                return;
+            }
+        };
+        if let Some(deadline) = ttl {
+            namer.put_ttl(deadline, generations, self.out);
+        }
+    }
+
+    fn write_others(&mut self) {
+        for kind in kinds(self.pending.swept) {
+            self.observe(Observed::OtherThan(kind));
+            self.out.push(&Effect::Others {
+                key: self.key,
+                kind,
+                watermarks: Watermarks(self.watermarks),
+            });
+        }
+    }
+
+    /// Writes type and TTL without generations.
+    fn write_head(&mut self) {
+        let (pending, key) = (self.pending, self.key);
+        self.keep_ttl();
+        self.write_others();
+        for kind in kinds(pending.types) {
+            let (cell, watermarks) = (CellId::Type(kind), Watermarks::default());
+            self.out.push(&Effect::Put {
+                key,
+                cell,
+                value: &[],
+                watermarks,
+            });
+        }
+        if let Some(deadline) = pending.ttl {
+            let (value, length) = self.end(deadline).encode();
+            self.out.push(&Effect::Put {
+                key,
+                cell: CellId::Ttl,
+                value: &value[..length],
+                watermarks: Watermarks::default(),
+            });
+        }
+    }
+
     /// Removes expired content, and writes the stored deadline again where that is needed.
     fn keep_ttl(&mut self) {
         let pending = self.pending;
         if pending.is_cleared {
             return;
         }
-        let repeats = self.ttl.concurrency.is_possible() && pending.writes_under_stored_ttl();
+        let repeats = self.author.concurrency.is_possible()
+            && pending.ttl.is_none()
+            && pending.writes_content();
         // Any write to the TTL cell would make expired content visible again.
-        let uncovers = pending.hide > 0 && (repeats || pending.ttl.is_some());
+        let uncovers = !pending.hide.is_nothing() && (repeats || pending.ttl.is_some());
         if pending.has_removed_expired || uncovers {
-            self.observe(Observed::UpTo(pending.hide));
+            self.observe(Observed::Hidden(&pending.hide));
             self.out.push(&Effect::Expire {
                 key: self.key,
-                end: pending.hide,
+                end: pending.hide.most(),
                 watermarks: Watermarks(self.watermarks),
             });
             if pending.ttl.is_none() {
-                self.ttl.restore(self.out);
+                self.author.restore(self.out);
             }
         } else if repeats {
-            self.ttl.repeat(self.out);
+            self.author.repeat(self.out);
         }
     }
 
     /// Returns the value of the TTL cell for a deadline that the transaction has set.
     fn end(&self, deadline: Stamp) -> End {
         if self.pending.is_cleared {
-            End::of(self.ttl.after_clear(deadline), 0)
+            End::of(self.author.after_clear(deadline), 0)
         } else if deadline == NEVER {
-            self.ttl.persisted()
+            self.author.persisted()
         } else {
             let newest = self.pending.base.map_or(0, Object::newest);
-            End::of(self.ttl.replacement(deadline), newest)
+            End::of(self.author.replacement(deadline), newest)
         }
     }
 
@@ -336,7 +405,17 @@ impl KeyEffects<'_, '_> {
         let key = self.key;
         for (kind, cells) in self.pending.written() {
             for (element, touched) in cells.iter() {
-                if let Some(Addition { start, sum, .. }) = touched.addition {
+                if let Some(Addition {
+                    start, sum, own, ..
+                }) = touched.addition
+                {
+                    if let Some(base) = self.pending.base_of(kind)
+                        && !touched.replaced
+                        && self.pending.hide.is_nothing()
+                    {
+                        let cell = base.cell(kind, element, self.origins);
+                        fold_ended_sums((key, kind, element), &cell, own, self.origins, self.out);
+                    }
                     self.out.push(&Effect::Add {
                         key,
                         kind,

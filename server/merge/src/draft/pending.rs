@@ -8,6 +8,7 @@ use crate::cell::Cell;
 use crate::cell::counter::Parts;
 use crate::context::Context;
 use crate::effect::{Kind, Number};
+use crate::hidden::{Hidden, NOTHING};
 use crate::object::{Object, Table};
 use crate::origin::Origins;
 use crate::patch::Patch;
@@ -41,6 +42,7 @@ impl Touched {
 
 /// Pending writes to one key.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub(crate) struct Pending<'o> {
     pub(crate) base: Option<&'o Object>,
     /// Set if the key becomes a copy by reference. `base` is then the source, and only the deadline may be written.
@@ -48,8 +50,14 @@ pub(crate) struct Pending<'o> {
     /// Number of the change that created the key, or else of the first change to it. Orders the keys of the record.
     pub(crate) order: usize,
     pub(crate) now: Stamp,
-    /// Stamp up to which the base's content has expired; 0 if nothing has.
-    pub(crate) hide: Stamp,
+    /// The content of the base that has expired or lost.
+    pub(crate) hide: Hidden,
+    /// Whether a command has removed or replaced the key as a whole (rule 24).
+    pub(crate) is_replaced: bool,
+    /// Whether that command has left the TTL as it was.
+    pub(crate) keeps_ttl: bool,
+    /// Whether the changes to a string only add to a HyperLogLog, and so merge like those to a set.
+    pub(crate) adds_members: bool,
     /// Whether the base is absent or was removed entirely.
     pub(crate) is_cleared: bool,
     /// Whether expired content and the deadlines of the base have been removed.
@@ -118,7 +126,10 @@ impl<'o> Pending<'o> {
             base,
             now,
             expired: OnceCell::new(),
-            hide: base.map_or(0, |base| base.hidden_upto(now)),
+            hide: base.map_or_default(|base| base.hidden(now)),
+            is_replaced: false,
+            keeps_ttl: false,
+            adds_members: false,
             reference: None,
             order: 0,
             is_cleared: base.is_none_or(|base| base.has_only_expired_fields(now, origins)),
@@ -185,7 +196,7 @@ impl<'o> Pending<'o> {
             && self.base_of(kind).is_some_and(|base| {
                 match kind {
                     // Reading a string may have to format a number, or to apply patches.
-                    Kind::String => base.cell(kind, element, origins).is_visible(self.hide),
+                    Kind::String => base.cell(kind, element, origins).is_visible(&self.hide),
                     _ => base.element(kind, element, self.now, origins).is_some(),
                 }
             })
@@ -201,7 +212,7 @@ impl<'o> Pending<'o> {
             .filter(|base| !base.has_expired(kind, element, self.now, origins));
         if kind == Kind::String && touched.is_none() {
             let parts = match base {
-                Some(base) => base.parts(kind, element, self.hide, origins),
+                Some(base) => base.parts(kind, element, &self.hide, origins),
                 None => Parts::of(None),
             };
             if self.patches.is_empty() {
@@ -214,11 +225,11 @@ impl<'o> Pending<'o> {
             return Parts::of(Some(text.into()));
         }
         let view = base.map_or_else(Cell::default, |base| base.cell(kind, element, origins));
-        let view = view.contenders(kind, self.hide);
+        let view = view.contenders(kind, &self.hide);
         match touched {
-            None => view.parts(self.hide, origins),
+            None => view.parts(&self.hide, origins),
             Some(cell) => {
-                let mut parts = parts_with_addition(&view, cell.addition, self.hide, origins);
+                let mut parts = parts_with_addition(&view, cell.addition, &self.hide, origins);
                 parts.value = cell.put.as_deref().map(Cow::Borrowed).or(parts.value);
                 parts
             }
@@ -259,7 +270,7 @@ impl<'o> Pending<'o> {
         let base = self.base_of(kind).map_or(0, |base| {
             let expired = || base.expired_count(kind, self.now, origins);
             let expired = (kind == Kind::Hash).then(|| *self.expired.get_or_init(expired));
-            base.count_after(kind, self.hide) - expired.unwrap_or(0)
+            base.count_after(kind, &self.hide) - expired.unwrap_or(0)
         });
         base.saturating_add_signed(self.gain[kind as usize])
     }
@@ -278,7 +289,7 @@ impl<'o> Pending<'o> {
             && !self.is_cleared
             && kinds(self.used).all(|kind| self.gain[kind as usize] >= 0)
         {
-            return self.base?.kind_after(self.hide, origins);
+            return self.base?.kind_after(&self.hide, origins);
         }
         if self.is_cleared {
             // Only the type that was created last can have elements.
@@ -289,7 +300,7 @@ impl<'o> Pending<'o> {
         if self.types == 0
             && self.swept == 0
             && let Some(base) = self.base
-            && let Some(only) = base.kind_after(self.hide, origins)
+            && let Some(only) = base.kind_after(&self.hide, origins)
             && !base.has_other_type(only)
         {
             return self.has_visible(only, origins).then_some(only);
@@ -305,7 +316,7 @@ impl<'o> Pending<'o> {
                 None
             } else {
                 self.base_of(kind)
-                    .and_then(|base| base.born(kind, self.hide, origins))
+                    .and_then(|base| base.born(kind, &self.hide, origins))
             };
             let rank = (here, born.unwrap_or_default());
             if best.is_none_or(|(_, other)| rank > other) {
@@ -321,7 +332,7 @@ impl<'o> Pending<'o> {
         match (self.view_of(kind), self.base_of(kind)) {
             (Some(view), _) => !view.shown().is_empty(),
             (None, None) => gain > 0,
-            (None, Some(base)) if gain >= 0 => gain > 0 || base.has_visible(kind, self.hide),
+            (None, Some(base)) if gain >= 0 => gain > 0 || base.has_visible(kind, &self.hide),
             (None, Some(_)) => self.count(kind, origins) > 0,
         }
     }
@@ -413,9 +424,16 @@ impl<'o> Pending<'o> {
         self.bytes = 0;
     }
 
+    /// Removes the key for a command that names it as a whole.
+    pub(crate) fn replace(&mut self) {
+        self.clear();
+        self.is_replaced = true;
+        self.keeps_ttl = false;
+    }
+
     /// Removes the expired content, so that a new deadline cannot make it visible again.
     pub(crate) fn remove_expired(&mut self) {
-        if self.hide > 0 && !self.is_cleared {
+        if !self.hide.is_nothing() && !self.is_cleared {
             self.has_removed_expired = true;
         }
     }
@@ -441,7 +459,8 @@ impl<'o> Pending<'o> {
             }
         } else {
             // Creating a key removes all that was observed of it.
-            let has_expired = self.hide > 0 && !self.is_cleared;
+            let has_expired =
+                self.has_removed_expired || (!self.hide.is_nothing() && !self.is_cleared);
             self.clear();
             self.has_removed_expired = has_expired;
         }
@@ -540,7 +559,7 @@ impl<'o> Pending<'o> {
         let base = self
             .base_of(kind)
             .filter(|_| !cell.is_some_and(|cell| cell.replaced));
-        addition(base, kind, element, delta, adder, self.hide, origins)
+        addition(base, kind, element, delta, adder, &self.hide, origins)
     }
 
     pub(crate) fn add(
@@ -551,7 +570,7 @@ impl<'o> Pending<'o> {
         origins: &Origins,
     ) {
         let folded = self.base_of(kind).filter(|_| addition.folds);
-        let value = folded.map(|base| base.cell(kind, element, origins).winner(0, origins));
+        let value = folded.map(|base| base.cell(kind, element, origins).winner(&NOTHING, origins));
         self.change(kind, element, origins, |cell| {
             cell.addition = Some(addition);
             if let Some(value) = value {

@@ -90,9 +90,9 @@ impl<'o> Stored<'o> {
         let Some(object) = self.object else {
             return SmallVec::new();
         };
-        let hide = object.hidden_upto(self.now);
+        let hide = &object.hidden(self.now);
         let mut rosters = object.cell(Kind::FieldExpiry, ROSTER, self.origins).dots;
-        rosters.retain(|one| one.stamp > hide);
+        rosters.retain(|one| hide.shows(one.dot.origin, one.stamp));
         rosters.sort_unstable_by_key(|one| rank(one.dot, one.stamp, self.origins));
         rosters
     }
@@ -125,11 +125,11 @@ impl<'o> Stored<'o> {
 
     fn oldest_write(self, name: &[u8]) -> Stamp {
         let oldest = self.object.and_then(|object| {
-            let hide = object.hidden_upto(self.now);
+            let hide = &object.hidden(self.now);
             let cell = object.cell(Kind::Hash, name, self.origins);
-            let values = cell.dots.iter().map(|one| one.stamp);
+            let values = cell.visible(hide).map(|one| one.stamp);
             let increments = cell.live_entries(hide).map(|(_, entry)| entry.stamp);
-            values.chain(increments).filter(|at| *at > hide).min()
+            values.chain(increments).min()
         });
         oldest.unwrap_or_default()
     }

@@ -26,6 +26,12 @@ const PATCH_BYTES_MAX: usize = 64 << 20;
 /// Any writer folds if the patches of a transaction exceed both this size and the string, so that its record fits.
 const PENDING_BYTES_MAX: usize = 1 << 20;
 
+/// Length from which the owner sends patches to other masters, whose links are dearer than those to replicas.
+const SHARED_BYTES_MIN: usize = 128;
+
+/// The patches of such a string, up to [`LONG_BYTES`], may take this multiple of its size.
+const SHARED_GROWTH: usize = 2;
+
 /// Length up to which a string needs no padding, however small its patches are.
 const UNPADDED_BYTES_MAX: usize = 512;
 
@@ -79,19 +85,24 @@ impl Draft<'_> {
         let origins = self.origins;
         let objects = self.objects;
         let is_confirmed = |dot| objects.is_confirmed(dot);
+        let is_dated = self.author(None).names_new_keys();
         let concurrency = match patch {
             Patch::Write { .. } | Patch::Bits { .. } => self.concurrency,
+            // Two values of one generation have no order, so only the owner may write one.
+            Patch::Append(_) if is_dated => self.concurrency,
             // An append names no part of the string, and concurrent HyperLogLogs are united.
             Patch::Append(_) | Patch::Raise(_) => Concurrency::Excluded,
         };
         let patcher = self.origin().map(|own| Patcher {
             own,
             concurrency,
+            is_dated,
             origins,
             is_confirmed: &is_confirmed,
         });
         if before.is_some() || concurrency.is_possible() {
             let mut pending = self.pending(key);
+            pending.adds_members = matches!(patch, Patch::Raise(_));
             if pending.prepare_write(Kind::String, origins)
                 && (pending.patch_written(patch)
                     || patcher.is_some_and(|patcher| pending.patch_base(patch, length, patcher)))
@@ -101,7 +112,7 @@ impl Draft<'_> {
         }
         let mut value = self.string(key).unwrap_or_default().into_owned();
         patch.apply(&mut value);
-        self.replace(key, &value);
+        self.change_string(key, &value);
         Ok(length)
     }
 }
@@ -129,9 +140,16 @@ impl Pending<'_> {
     /// instead. That is due if the string is short, or has grown by half since it was last written, in length or in the
     /// size of its patches. If concurrent writes are possible, it also takes the right to fold.
     fn patch_base(&mut self, patch: Patch<'_>, length: usize, patcher: Patcher<'_>) -> bool {
-        let is_short = length < LONG_BYTES;
+        let is_shared = patcher.is_dated && patcher.concurrency == Concurrency::Always;
+        let is_short = length
+            < if is_shared {
+                SHARED_BYTES_MIN
+            } else {
+                LONG_BYTES
+            };
         if (is_short && !patcher.concurrency.is_possible())
-            || (self.has_removed_expired && !self.is_cleared)
+            || (self.hide.has_expired() && !self.is_cleared)
+            || self.is_replaced
             || !self.cells[Kind::String as usize].is_empty()
         {
             return false;
@@ -145,7 +163,12 @@ impl Pending<'_> {
         let encoded = patch.encode();
         let patch_bytes = stored.patch_bytes + self.bytes + encoded.len();
         let grown = patch_bytes.max(length.saturating_sub(stored.value_bytes));
-        if (may_fold && grown > stored.value_bytes / 2)
+        let grown_max = if length < LONG_BYTES {
+            SHARED_GROWTH * stored.value_bytes
+        } else {
+            stored.value_bytes / 2
+        };
+        if (may_fold && grown > grown_max)
             || patch_bytes > PATCH_BYTES_MAX + 4 * length
             || self.bytes > length.max(PENDING_BYTES_MAX)
         {

@@ -1,25 +1,15 @@
-//! The TTL that a writer emits if it expects concurrent writes (merge-model.md, rule 11). Drafts and the hot path
-//! share this code.
+//! The TTL of a writer that expects concurrent writes, but may not name generations yet, because it shares the data with
+//! release 0.3.0. It repeats the deadline with a summary of its history (`deadline.rs`).
 
-use crate::concurrency::Concurrency;
+use super::author::Author;
 use crate::deadline::{Creation, Deadline, Lineage};
 use crate::effect::{CellId, Effect, EffectWriter, Watermarks};
+use crate::end::End;
 use crate::object::{Object, TtlDot};
 use crate::rules::{Rule, off};
-use crate::stamp::{End, NEVER, Stamp, deadline_of_ms, ms_of};
+use crate::stamp::{NEVER, Stamp, deadline_of_ms, ms_of};
 
-/// The TTL of a key as a writer has observed it.
-#[derive(Debug, Clone, Copy)]
-pub struct ObservedTtl<'a> {
-    /// The object before the write.
-    pub object: Option<&'a Object>,
-    /// The time of the write.
-    pub now: Stamp,
-    /// The concurrent writes to expect.
-    pub concurrency: Concurrency,
-}
-
-impl ObservedTtl<'_> {
+impl Author<'_> {
     /// Whether writes have to repeat deadlines.
     #[inline]
     fn repeats(self) -> bool {
@@ -81,7 +71,7 @@ impl ObservedTtl<'_> {
 
     /// Returns the value to write for the deadline that a command sets, so that concurrent repeats do not undo it.
     #[inline]
-    pub fn replacement(self, deadline: Stamp) -> Stamp {
+    pub(super) fn replacement(self, deadline: Stamp) -> Stamp {
         if deadline == NEVER || !self.concurrency.is_possible() {
             return deadline;
         }
@@ -119,8 +109,10 @@ impl ObservedTtl<'_> {
 
     /// Combines the lineages in the TTL cell, in which `deadline` has won. Those of an earlier creation do not count.
     fn lineage(self, object: &Object, deadline: Stamp) -> Lineage {
-        let hide = object.hidden_upto(self.now);
-        let mut types = object.type_writes().filter(|one| one.stamp > hide);
+        let hide = &object.hidden(self.now);
+        let mut types = object
+            .type_writes()
+            .filter(|one| hide.shows(one.dot.origin, one.stamp));
         let creation = match types.next() {
             None => Deadline::of(deadline).lineage().creation,
             Some(_) if types.next().is_some() => Creation::ANY,

@@ -16,11 +16,14 @@ pub enum CellId<'a> {
     /// An element of a type; a string's value is the element with the empty name, and an element of a list is
     /// named by its position.
     Element(Kind, &'a [u8]),
+    /// The removal of the key, until every master has observed it (rule 24).
+    Absence,
 }
 
 impl<'a> CellId<'a> {
     const TYPE: u8 = 0x40;
     const TTL: u8 = 0x50;
+    const ABSENCE: u8 = 0x51;
 
     /// Returns the field of a hash whose expiry this cell holds (rule 20).
     pub fn expiring_field(self) -> Option<&'a [u8]> {
@@ -35,6 +38,7 @@ impl<'a> CellId<'a> {
         match self {
             Self::Type(kind) => out.push(Self::TYPE | *kind as u8),
             Self::Ttl => out.push(Self::TTL),
+            Self::Absence => out.push(Self::ABSENCE),
             Self::Element(kind, element) => {
                 out.push(*kind as u8);
                 put_prefixed(out, element);
@@ -46,8 +50,12 @@ impl<'a> CellId<'a> {
     #[inline]
     pub fn decode(reader: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let tag = reader.byte("cell tag")?;
-        if tag == Self::TTL {
-            return Ok(Self::Ttl);
+        if tag >= Self::TTL {
+            return match tag {
+                Self::TTL => Ok(Self::Ttl),
+                Self::ABSENCE => Ok(Self::Absence),
+                _ => Err(reader.error("kind")),
+            };
         }
         let kind = Kind::from_u8(tag & !Self::TYPE).ok_or(reader.error("kind"))?;
         if tag & Self::TYPE != 0 {

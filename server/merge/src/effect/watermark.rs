@@ -18,6 +18,12 @@ pub struct Watermark {
 }
 
 impl Watermark {
+    /// Whether it removes nothing, but gives the contribution the sums that the watermarks beside it remove. Its `start`
+    /// is then `sequence` plus the number of origins in `sum`.
+    pub fn is_fold(&self) -> bool {
+        self.start > self.sequence
+    }
+
     fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(Self {
             origin: Origin::decode(reader)?,

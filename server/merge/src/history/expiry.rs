@@ -20,6 +20,7 @@ use super::{History, Last};
 use crate::origin::{Dot, Origin, OriginIndex};
 use crate::rules::{Rule, off};
 use crate::stamp::Stamp;
+use crate::vv::VersionVector;
 use tandem_proto::ServerId;
 
 /// A key or field that is past its expiry.
@@ -85,6 +86,24 @@ impl<'h> Sweep<'h> {
         key.is_only_here || off(Rule::Heard) || self.witnesses.as_ref().is_some_and(have_passed)
     }
 
+    /// Whether no write can still arrive that is concurrent with an absence (rule 24). The source of a one-way
+    /// duplication observes nothing, so it only has to pass the time.
+    pub fn may_settle(&self, absence: &Expired<'_>) -> bool {
+        let has_passed = |writer: &OriginIndex| {
+            let is_observable = |dot: &&Dot| self.history.knew_group(*writer, dot.origin);
+            let by: Vec<Dot> = absence.by.iter().filter(is_observable).copied().collect();
+            self.has_passed(
+                *writer,
+                &Expired {
+                    by: &by,
+                    ..*absence
+                },
+            )
+        };
+        let have_passed = |writers: &Vec<OriginIndex>| writers.iter().all(has_passed);
+        off(Rule::Heard) || self.witnesses.as_ref().is_some_and(have_passed)
+    }
+
     /// Whether other members wait for a record of this writer before they may remove the key.
     pub fn owes_heartbeat(&self, key: &Expired<'_>) -> bool {
         let is_unconfirmed = self.own.is_some_and(|own| !self.has_passed(own, key));
@@ -138,16 +157,19 @@ impl History {
     /// Whether the last record of `writer` had observed the group of `origin`, but not yet `origin` itself. This never
     /// holds for the source of a one-way duplication, which observes nothing of its target.
     fn knew_only_predecessors(&self, writer: OriginIndex, origin: OriginIndex) -> bool {
-        let last = self.last.get(writer.at());
-        let Some(context) = last.and_then(|last| last.context.as_ref()) else {
-            return false;
-        };
-        if writer == origin || context.high(origin) > 0 {
-            return false;
-        }
+        let has_observed = |context: &VersionVector| context.high(origin) > 0;
+        writer != origin
+            && !self.last_context(writer).is_some_and(has_observed)
+            && self.knew_group(writer, origin)
+    }
+
+    /// Whether the last record of `writer` had observed any origin in the group of `origin`.
+    fn knew_group(&self, writer: OriginIndex, origin: OriginIndex) -> bool {
         let group = self.named(origin).server_id;
         let mut origins = self.origins.iter();
-        origins.any(|(index, other)| other.server_id == group && context.high(index) > 0)
+        self.last_context(writer).is_some_and(|context| {
+            origins.any(|(index, other)| other.server_id == group && context.high(index) > 0)
+        })
     }
 
     /// Whether an origin has written a settled record that covers all other unclosed origins of its group. Until then,

@@ -3,7 +3,7 @@
 //! A key without any cell has no write that these effects could meet, so the context of their record does not matter.
 //! The result has the same cells as if they had been applied one by one.
 
-use super::general::{TtlDot, TypeDot};
+use super::head::{TtlDot, TypeDot};
 use super::small::{Head, Small, fits};
 use super::{Object, Repr};
 use crate::collection::leaf::{Content, Leaf, LeafBuilder, LeafRow};
@@ -12,7 +12,7 @@ use crate::effect::{CellId, Effect, EffectReader, Kind, ROSTER};
 use crate::origin::{Dot, Origins};
 use crate::position;
 use crate::rules::{Rule, off};
-use crate::stamp::{End, Stamp};
+use crate::stamp::Stamp;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 
@@ -26,7 +26,7 @@ struct Element<'a> {
 /// The cells that one record writes to a new key.
 #[derive(Default)]
 struct Cells<'a> {
-    end: Option<End>,
+    ttl: Option<&'a [u8]>,
     roster: Option<&'a [u8]>,
     elements: SmallVec<Element<'a>, 8>,
 }
@@ -44,12 +44,13 @@ impl Object {
         match *first {
             Effect::Put {
                 key,
-                cell: CellId::Type(kind),
+                cell: cell @ CellId::Type(kind),
+                value,
                 watermarks,
-                ..
             } if watermarks.is_empty() && fits(kind, 1, 0) && !off(Rule::Packing) => {
                 let stamp = stamp.max(1);
-                build_small(key, TypeDot { kind, dot, stamp }, rest, origins)
+                let born = TypeDot::new(&cell, value, (dot, stamp))?;
+                build_small(key, born, stamp, rest, origins)
             }
             _ => None,
         }
@@ -59,10 +60,12 @@ impl Object {
 fn build_small(
     key: &[u8],
     born: TypeDot,
+    of_record: Stamp,
     rest: &mut EffectReader<'_>,
     origins: &Origins,
 ) -> Option<Object> {
-    let TypeDot { kind, dot, stamp } = born;
+    let TypeDot { kind, dot, .. } = born;
+    let stamp = born.stamp_of_elements(kind).unwrap_or(of_record);
     let mut reader = rest.clone();
     let mut cells = Cells::default();
     cells.read(born, &mut reader, origins)?;
@@ -93,7 +96,10 @@ fn build_small(
         key,
         store_flags: 0,
         born,
-        ttl: cells.end.map(|end| TtlDot::new((dot, stamp), end)),
+        ttl: match cells.ttl {
+            Some(value) => Some(TtlDot::new(value, (dot, of_record))?),
+            None => None,
+        },
         newest: stamp,
         roster: cells.roster.map(|roster| ((dot, stamp), roster)),
     };
@@ -114,7 +120,7 @@ impl<'a> Cells<'a> {
         let mut bytes = 0;
         while let Some((cell, value)) = reader.next_put() {
             match cell {
-                CellId::Ttl => self.end = Some(End::decode(value)?),
+                CellId::Ttl => self.ttl = Some(value),
                 CellId::Element(Kind::FieldExpiry, ROSTER) if kind == Kind::Hash => {
                     self.roster = Some(value);
                 }
@@ -131,7 +137,7 @@ impl<'a> Cells<'a> {
                     let key = Order::of(kind, origins).key(&name, value);
                     self.elements.push(Element { key, name, value });
                 }
-                CellId::Element(..) | CellId::Type(_) => return None,
+                CellId::Element(..) | CellId::Type(_) | CellId::Absence => return None,
             }
         }
         Some(())

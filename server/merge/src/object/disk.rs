@@ -248,7 +248,7 @@ impl Object {
     /// Returns the number of elements, visible or not, of the object's largest collection.
     pub fn element_bound(&self) -> usize {
         match self.form() {
-            Form::Packed(_) => 1,
+            Form::Packed(_) | Form::Counted(_) => 1,
             Form::Small(small) => small.leaf().len(),
             Form::General(general) => general.tables.iter().map(Table::len).max().unwrap_or(0),
         }

@@ -13,6 +13,7 @@ use crate::cell::encode::Map;
 use crate::codec::{DecodeError, Reader};
 use crate::collection::order::key_of;
 use crate::effect::Kind;
+use crate::hidden::NOTHING;
 use crate::origin::{OriginIndex, Origins};
 
 const UNORDERED: u8 = 0;
@@ -87,7 +88,7 @@ fn take_elements<'a>(
 fn build(kind: Kind, elements: &[NamedCell<'_>], origins: &Origins) -> Table {
     let mut table = TableBuilder::new(kind);
     for (name, cell) in elements {
-        table.push(name, cell, cell.read(kind, 0, origins).as_deref());
+        table.push(name, cell, cell.read(kind, &NOTHING, origins).as_deref());
     }
     table.finish()
 }

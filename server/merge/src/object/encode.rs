@@ -2,13 +2,15 @@
 //! by local index.
 //!
 //! ```text
-//! 1 | flags | [type dot] | [value dot] | [ttl dot, deadline] | [entry] | value       a string or counter
+//! 1 | flags | [type dot] | [value dot] | [ttl dot, deadline] | [entry] | value | [names]      a string or counter
 //! 2 | types | ttls | tables: kind, count, elements in order                          all others
 //! element = name | cell | [visible value, unless the cell is a single write]
 //! ```
 //! A large collection in an LSM tree has another encoding: see `disk`.
 
-use super::general::{General, TtlDot, TypeDot};
+use super::general::General;
+use super::head::encode::{put_ttl, put_type, take_deadline, take_ttl, take_type};
+use super::head::{Names, TypeDot};
 use super::packed::{self, Scalar};
 use super::table::TableBuilder;
 use super::{Form, Object, Repr};
@@ -18,9 +20,10 @@ use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use crate::collection::leaf::LeafRow;
 use crate::collection::order::key_of;
 use crate::effect::Kind;
+use crate::generation::Role;
+use crate::hidden::NOTHING;
 use crate::origin::OriginIndex;
 use crate::position;
-use crate::stamp::Stamp;
 use siphasher::sip::SipHasher13;
 use std::borrow::Cow;
 
@@ -33,6 +36,7 @@ const VALUE_DOT: u8 = 4;
 const TTL: u8 = 8;
 const TTL_DOT: u8 = 16;
 const ENTRY: u8 = 32;
+const NAMES: u8 = 64;
 
 impl Object {
     /// Appends the state without the key.
@@ -47,6 +51,7 @@ impl Object {
                     encode_general(&General::from_scalar(&scalar, 0), out);
                 }
             }
+            Form::Counted(counted) => encode_general(&counted.unpack(), out),
             Form::Small(small) => encode_general(&small.unpack(), out),
             Form::General(general) => encode_general(general, out),
         }
@@ -109,6 +114,7 @@ fn encode_scalar(scalar: &Scalar<'_>, out: &mut Vec<u8>) {
         value,
         ttl,
         entry,
+        names,
         key: _,
     } = scalar;
     let mut flags = 0;
@@ -128,6 +134,7 @@ fn encode_scalar(scalar: &Scalar<'_>, out: &mut Vec<u8>) {
         0
     };
     flags |= if entry.is_some() { ENTRY } else { 0 };
+    flags |= if names.is_empty() { 0 } else { NAMES };
     out.push(PACKED);
     out.push(flags);
     if let Some(written) = *born {
@@ -148,6 +155,9 @@ fn encode_scalar(scalar: &Scalar<'_>, out: &mut Vec<u8>) {
     if let Some((_, _, value)) = value {
         put_prefixed(out, value);
     }
+    if let Some((_, stamp)) = born.filter(|_| !names.is_empty()) {
+        names.encode(stamp, out);
+    }
 }
 
 fn decode_scalar<'a>(
@@ -156,7 +166,7 @@ fn decode_scalar<'a>(
     map: Map<'_>,
 ) -> Result<Scalar<'a>, DecodeError> {
     let flags = reader.byte("object flags")?;
-    let known = BORN | VALUE | VALUE_DOT | TTL | TTL_DOT | ENTRY;
+    let known = BORN | VALUE | VALUE_DOT | TTL | TTL_DOT | ENTRY | NAMES;
     let own = |has: u8, dot: u8| flags & dot != 0 && flags & has == 0;
     let orphan = flags & BORN == 0 && flags != 0;
     if flags & !known != 0 || orphan || own(VALUE, VALUE_DOT) || own(TTL, TTL_DOT) {
@@ -192,22 +202,26 @@ fn decode_scalar<'a>(
     if flags & VALUE != 0 {
         scalar.value = Some((value.0, value.1, reader.prefixed("value")?));
     }
-    Ok(scalar)
-}
-
-fn take_deadline(deadline: Stamp, reader: &Reader<'_>) -> Result<Stamp, DecodeError> {
-    if deadline == 0 {
-        Err(reader.error("deadline above zero"))
-    } else {
-        Ok(deadline)
+    if flags & NAMES != 0 {
+        scalar.names = Names::decode(born.1, reader)?;
+        let ttl = scalar.ttl_write();
+        let fits = scalar
+            .type_write()
+            .is_some_and(|it| it.expires_by(ttl.as_ref()))
+            && (ttl.is_some() || scalar.names.ttl.is_none())
+            && (scalar.value.is_none() || scalar.names.naming.role != Role::Absent);
+        if !fits || scalar.names.is_empty() {
+            return Err(reader.error("names of a string"));
+        }
     }
+    Ok(scalar)
 }
 
 fn encode_row(row: &LeafRow<'_>, out: &mut Vec<u8>) {
     put_prefixed(out, row.name);
     let cell = row.cell();
     cell.encode(out);
-    if cell.as_plain().is_none() && cell.is_visible(0) {
+    if cell.as_plain().is_none() && cell.is_visible(&NOTHING) {
         put_prefixed(out, row.value);
     }
 }
@@ -224,7 +238,7 @@ fn take_element<'a>(
     let cell = Cell::decode(reader, map)?;
     let value = match &cell.dots[..] {
         [one] if cell.counts.is_empty() => Some(one.value),
-        _ if cell.is_visible(0) => Some(reader.prefixed("visible value")?),
+        _ if cell.is_visible(&NOTHING) => Some(reader.prefixed("visible value")?),
         _ => None,
     };
     let mut values = cell.dots.iter().map(|one| one.value).chain(value);
@@ -261,15 +275,9 @@ fn encode_general(general: &General, out: &mut Vec<u8>) {
 /// Appends types and deadlines.
 pub(super) fn encode_key(general: &General, out: &mut Vec<u8>) {
     put_varint(out, general.types.len() as u64);
-    for one in &general.types {
-        out.push(one.kind as u8);
-        put_written(out, (one.dot, one.stamp));
-    }
+    general.types.iter().for_each(|one| put_type(one, out));
     put_varint(out, general.ttl.len() as u64);
-    for one in &general.ttl {
-        put_written(out, (one.dot, one.stamp));
-        put_varint(out, one.deadline.wrapping_add(1));
-    }
+    general.ttl.iter().for_each(|one| put_ttl(one, out));
 }
 
 fn take_kind(reader: &mut Reader<'_>) -> Result<Kind, DecodeError> {
@@ -285,29 +293,19 @@ pub(super) fn decode_key(
 ) -> Result<General, DecodeError> {
     let mut general = General::new(key, 0);
     for _ in 0..reader.varint("type count")? {
-        let kind = take_kind(reader)?;
-        let (dot, stamp) = take_written(reader, map)?;
-        if general
-            .types
-            .iter()
-            .any(|one| one.kind == kind && one.dot == dot)
-        {
+        let new = take_type(reader, map)?;
+        let is_same = |one: &TypeDot| one.cell() == new.cell() && one.dot == new.dot;
+        if general.types.iter().any(is_same) {
             return Err(reader.error("dots of a type cell"));
         }
-        general.types.push(TypeDot { kind, dot, stamp });
+        general.types.push(new);
     }
     for _ in 0..reader.varint("deadline count")? {
-        let (dot, stamp) = take_written(reader, map)?;
-        let deadline = reader.varint("deadline")?.wrapping_sub(1);
-        let deadline = take_deadline(deadline, reader)?;
-        if general.ttl.iter().any(|one| one.dot == dot) {
+        let new = take_ttl(reader, map)?;
+        if general.ttl.iter().any(|one| one.dot == new.dot) {
             return Err(reader.error("dots of a deadline"));
         }
-        general.ttl.push(TtlDot {
-            dot,
-            stamp,
-            deadline,
-        });
+        general.ttl.push(new);
     }
     Ok(general)
 }

@@ -1,47 +1,109 @@
 //! Reads the TTL cell of a key: which deadline counts, and which content has expired (merge-model.md, rule 11).
 
-use super::general::{General, TtlDot, TypeDot};
-use super::{Form, Object, packed};
+use super::counted::Counted;
+use super::general::General;
+use super::head::{TtlDot, TypeDot};
+use super::lives::Lives;
+use super::{Form, Object, Repr, packed};
 use crate::deadline::{Creation, Deadline};
+use crate::hidden::Hidden;
 use crate::origin::Dot;
 use crate::rules::{Rule, off};
-use crate::stamp::{NEVER, Stamp, ms_of};
+use crate::stamp::{NEVER, Stamp};
+use smallvec::SmallVec;
 
 impl Object {
     /// Returns the deadline after which the key can be swept, which may be [`NEVER`], or 0 if there is none.
     #[inline]
     pub fn deadline(&self) -> Stamp {
-        self.deadline_at(NEVER)
+        if let Form::Counted(counted) = self.form() {
+            return counted.deadline();
+        }
+        match self.rival_lives() {
+            Some(lives) => lives.last_deadline(),
+            None => self.deadline_at(NEVER),
+        }
     }
 
     /// Returns the deadline that clients see: one that has not passed and is not [`NEVER`].
     #[inline]
     pub fn visible_deadline(&self, now: Stamp) -> Option<Stamp> {
-        let end = self.deadline_at(now);
+        if let Form::Counted(counted) = self.form() {
+            return match counted.deadline() {
+                _ if !counted.is_intact(now) => Self::head_of(counted).visible_deadline(now),
+                0 | NEVER => None,
+                end => Some(end),
+            };
+        }
+        let end = match self.rival_lives() {
+            Some(lives) => lives.deadline(now),
+            None => self.deadline_at(now),
+        };
         (end != 0 && now <= end && end < NEVER).then_some(end)
     }
 
-    /// Returns the stamp up to which content has expired at `now`, or 0 if nothing has.
+    /// Returns the content that has expired at `now`, or lost.
     #[inline]
-    pub fn hidden_upto(&self, now: Stamp) -> Stamp {
+    pub fn hidden(&self, now: Stamp) -> Hidden {
+        match self.form() {
+            Form::Counted(counted) if counted.is_intact(now) => return Hidden::up_to(0),
+            Form::Counted(counted) => return Self::head_of(counted).hidden(now),
+            _ => {}
+        }
+        if let Some(lives) = self.rival_lives() {
+            return lives.hidden(now);
+        }
         let end = self.first_deadline();
         if end == 0 || end >= now {
-            0
+            Hidden::up_to(0)
         } else {
-            self.hidden_after(end, now)
+            Hidden::up_to(self.hidden_after(end, now))
         }
+    }
+
+    #[cold]
+    fn head_of(counted: Counted<'_>) -> Self {
+        Self(Repr::General(Box::new(counted.head())))
+    }
+
+    #[inline]
+    fn rival_lives(&self) -> Option<Box<Lives>> {
+        match self.form() {
+            Form::General(general) => general.lives(),
+            Form::Packed(_) | Form::Counted(_) | Form::Small(_) => None,
+        }
+    }
+
+    /// Iterates over the records that every master must have observed before the key is removed as expired.
+    pub fn deadline_dots(&self) -> impl Iterator<Item = Dot> + '_ {
+        let request = self.ttl_writes().max_by_key(|one| one.deadline);
+        let deciding = self
+            .type_writes()
+            .filter(move |one| one.naming.deadline != 0 && !one.expires_by(request.as_ref()));
+        self.ttl_dots().chain(deciding.map(|one| one.dot))
+    }
+
+    /// Returns the time of the latest absence, and the records of all. They stay until every master has observed them.
+    pub fn absence(&self) -> (Stamp, SmallVec<Dot, 2>) {
+        let latest = self
+            .absences()
+            .map(|one| one.stamp.max(one.naming.written))
+            .max();
+        (
+            latest.unwrap_or(0),
+            self.absences().map(|one| one.dot).collect(),
+        )
+    }
+
+    /// Whether it has an absence, or nothing but content that has lost.
+    pub fn is_unsettled(&self) -> bool {
+        self.has_absence()
+            || (self.holds_content() && !self.has_content() && !self.hidden(0).is_nothing())
     }
 
     /// Returns the stamp of the earliest write that has created the key, or 0 if there is none.
     pub fn created_at(&self) -> Stamp {
         self.type_writes().map(|one| one.stamp).min().unwrap_or(0)
-    }
-
-    /// Iterates over the records that let the key live beyond the millisecond of `end`.
-    pub fn renewals(&self, end: Stamp) -> impl Iterator<Item = Dot> + '_ {
-        let writes = self.ttl_writes();
-        let later = writes.filter(move |one| ms_of(one.deadline) > ms_of(end));
-        later.map(|one| one.dot)
     }
 
     /// Returns the stamp up to which content has expired, given that the `first` deadline has passed.
@@ -63,9 +125,8 @@ impl Object {
         match self.form() {
             Form::Packed(bytes) => packed::ttl_stamp(bytes),
             Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.stamp),
-            Form::General(general) => {
-                let stamps = general.ttl.iter().map(|one| one.stamp);
-                stamps.max().unwrap_or(0)
+            Form::Counted(_) | Form::General(_) => {
+                self.ttl_writes().map(|one| one.stamp).max().unwrap_or(0)
             }
         }
     }
@@ -75,7 +136,8 @@ impl Object {
     pub(crate) fn first_deadline(&self) -> Stamp {
         match self.form() {
             Form::Packed(bytes) => packed::deadline(bytes),
-            Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.deadline),
+            Form::Counted(counted) => counted.head().winning_deadline(),
+            Form::Small(small) => small.deadline(),
             Form::General(general) if general.ttl.is_empty() => 0,
             Form::General(general) => general.winning_deadline(),
         }
@@ -100,6 +162,22 @@ impl Object {
 }
 
 impl General {
+    /// Returns the time up to which nothing is hidden, and the [deadline](Object::deadline). Returns `None` if content
+    /// has lost, or if clients see another deadline until then.
+    pub(super) fn plain_term(&self) -> Option<(Stamp, Stamp)> {
+        let (first, shown, last) = match (self.lives(), self.winning_deadline()) {
+            (Some(lives), _) if lives.losers().next().is_some() => return None,
+            (Some(lives), _) => (
+                lives.first_deadline(),
+                lives.deadline(0),
+                lives.last_deadline(),
+            ),
+            (None, 0) => (NEVER, 0, 0),
+            (None, first) => (first, first, self.deadline_after(first)),
+        };
+        (shown == last || (shown, last) == (0, NEVER)).then_some((first, last))
+    }
+
     /// Returns the latest deadline that counts, or 0 if there is none.
     fn winning_deadline(&self) -> Stamp {
         self.counted_ttl()
@@ -114,7 +192,7 @@ impl General {
         late.map(|one| one.deadline).fold(first, Stamp::max)
     }
 
-    fn counted_ttl(&self) -> impl Iterator<Item = &TtlDot> {
+    pub(super) fn counted_ttl(&self) -> impl Iterator<Item = &TtlDot> {
         self.ttl.iter().filter(|one| !self.is_outdated(**one))
     }
 
@@ -130,7 +208,8 @@ impl General {
             other.is_carried() && other.lineage().changes < deadline.lineage().changes
         };
         all().any(|other| other.supersedes(deadline))
-            || (write.is_orphan(self.types.iter().copied()) && !all().any(updates))
+            || (write.is_orphan(self.types.iter().copied().filter(|one| !one.is_absence()))
+                && !all().any(updates))
     }
 }
 

@@ -17,8 +17,10 @@ use super::table::Table;
 use crate::cell::{Sibling, rank};
 use crate::deadline::Deadline;
 use crate::effect::{CellId, Kind};
+use crate::end::End;
+use crate::hidden::Hidden;
 use crate::origin::Origins;
-use crate::stamp::{End, NEVER, Stamp, deadline_of_ms, ms_of, stamp_of_ms};
+use crate::stamp::{NEVER, Stamp, deadline_of_ms, ms_of, stamp_of_ms};
 use std::ops::Range;
 
 /// One write of the expiry of a field.
@@ -142,14 +144,14 @@ impl Object {
     pub(crate) fn field_end(&self, field: &[u8], now: Stamp, origins: &Origins) -> Option<Stamp> {
         let table = self.expiries()?;
         let expiries = table.find(&expiry_name(field), origins)?.cell().dots;
-        let hide = self.hidden_upto(now);
+        let hide = &self.hidden(now);
         let value = self.field_write(field, hide, origins);
         if value.is_none() && !self.cell(Kind::Hash, field, origins).is_visible(hide) {
             return None;
         }
         let deadlines = expiries
             .iter()
-            .filter(|one| one.stamp > hide)
+            .filter(|one| hide.shows(one.dot.origin, one.stamp))
             .filter_map(|expiry| {
                 let FieldEnd { deadline, seen, .. } = FieldEnd::decode(expiry.value)?;
                 let belongs =
@@ -180,12 +182,12 @@ impl Object {
     pub(crate) fn field_write(
         &self,
         field: &[u8],
-        hide: Stamp,
+        hide: &Hidden,
         origins: &Origins,
     ) -> Option<Sibling<'_>> {
         let writes = self.cell(Kind::Hash, field, origins).dots.into_iter();
         writes
-            .filter(|one| one.stamp > hide)
+            .filter(|one| hide.shows(one.dot.origin, one.stamp))
             .max_by_key(|one| rank(one.dot, one.stamp, origins))
     }
 
@@ -257,7 +259,7 @@ impl Object {
         if !self.has_field_expiry() {
             return false;
         }
-        let hide = self.hidden_upto(now);
+        let hide = &self.hidden(now);
         let fields = self.count_after(Kind::Hash, hide);
         fields > 0
             && self.has_more_due_than(fields - 1, now)

@@ -1,52 +1,29 @@
 //! The general form of an object, which can hold any state of a key.
 
+use super::head::{Names, TtlDot, TypeDot};
 use super::packed::Scalar;
-use super::table::{Table, TableBuilder};
+use super::table::Table;
 use super::tally_slot::TallySlot;
 use crate::cell::Cell;
 use crate::cell::counter::Entry;
+use crate::cell::written::UNWRITTEN;
 use crate::codec::DecodeError;
 use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind, Watermark, Watermarks};
+use crate::end::End;
+use crate::hidden::{Discarded, EVERYTHING, Hidden};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
 use crate::patch;
 use crate::rivals::Rivals;
 use crate::rules::{Rule, off};
-use crate::stamp::{End, NEVER, Stamp};
+use crate::stamp::Stamp;
 use smallvec::SmallVec;
-
-/// One live dot of a type cell.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TypeDot {
-    pub(crate) kind: Kind,
-    pub(crate) dot: Dot,
-    pub(crate) stamp: Stamp,
-}
-
-/// One live dot of the TTL cell.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct TtlDot {
-    pub(crate) dot: Dot,
-    /// The record's stamp, or that of the newest content it had observed, whichever is later.
-    pub(crate) stamp: Stamp,
-    pub(crate) deadline: Stamp,
-}
-
-impl TtlDot {
-    /// Returns the write of a deadline. One that is before the stamp of its record is raised to that stamp.
-    pub(crate) fn new((dot, stamp): (Dot, Stamp), end: End) -> Self {
-        Self {
-            dot,
-            stamp: stamp.max(end.seen),
-            deadline: end.deadline.max(stamp),
-        }
-    }
-}
 
 /// All cells of one key.
 #[derive(Debug, Clone)]
 pub(crate) struct General {
     pub(crate) key: Box<[u8]>,
+    /// The writes of the type cells, and the absences.
     pub(crate) types: SmallVec<TypeDot, 1>,
     pub(crate) ttl: SmallVec<TtlDot, 1>,
     /// One table for each type that has elements, sorted by kind. The value of a string is the element with the empty
@@ -64,14 +41,6 @@ pub(crate) struct Writer<'a> {
     pub(crate) context: Context<'a>,
 }
 
-/// The cells that a removal applies to.
-#[derive(Debug, Clone, Copy)]
-enum Scope {
-    All,
-    UpTo(Stamp),
-    OtherThan(Kind),
-}
-
 impl General {
     pub(crate) fn new(key: &[u8], flags: u8) -> Self {
         Self {
@@ -86,27 +55,11 @@ impl General {
 
     pub(crate) fn from_scalar(scalar: &Scalar<'_>, flags: u8) -> Self {
         let mut out = Self::new(scalar.key, flags);
-        if let Some((dot, stamp)) = scalar.born {
-            out.types.push(TypeDot {
-                kind: Kind::String,
-                dot,
-                stamp,
-            });
-        }
-        if let Some((dot, stamp, deadline)) = scalar.ttl {
-            out.ttl.push(TtlDot {
-                dot,
-                stamp,
-                deadline,
-            });
-        }
+        out.types.extend(scalar.type_write());
+        out.ttl.extend(scalar.ttl_write());
         let cell = scalar.cell();
         if !cell.is_void() {
-            // With a single contribution the order of origins does not matter.
-            let value = cell.read(Kind::String, 0, &Origins::default());
-            let mut string = TableBuilder::new(Kind::String);
-            string.push(&[], &cell, value.as_deref());
-            out.tables.push(string.finish());
+            out.tables.push(Table::of_string(&cell));
         }
         out
     }
@@ -140,16 +93,23 @@ impl General {
             [one] => Some(*one),
             _ => return None,
         };
-        if born.is_none() && (value.is_some() || ttl.is_some()) {
-            return None;
-        }
-        Some(Scalar {
+        let fits = match self.types.first() {
+            Some(one) if !one.is_absence() => one.expires_by(self.ttl.first()),
+            _ => value.is_none() && ttl.is_none(),
+        };
+        fits.then_some(Scalar {
+            names: Names::of(self.types.first(), self.ttl.first()),
             born,
             value,
             ttl,
             entry,
             key: &self.key,
         })
+    }
+
+    /// Whether it has at most one type and one TTL.
+    pub(super) fn has_single_writes(&self) -> bool {
+        self.types.len() <= 1 && self.ttl.len() <= 1
     }
 
     pub(crate) fn is_void(&self) -> bool {
@@ -192,7 +152,8 @@ impl General {
 
     /// Returns the largest stamp of the content, which may be that of removed content.
     pub(crate) fn newest(&self) -> Stamp {
-        let types = self.types.iter().map(|one| one.stamp);
+        let types = self.types.iter().filter(|one| !one.is_absence());
+        let types = types.map(|one| one.stamp);
         let tables = self.tables.iter().map(Table::newest);
         types.chain(tables).max().unwrap_or(0)
     }
@@ -223,15 +184,20 @@ impl General {
             self.apply_watermark(effect.watermarks(), is_flush, from, origins);
         }
         match effect {
-            Effect::Flush { .. } | Effect::Clear { .. } | Effect::Copy { .. } => {
-                self.remove_all(Scope::All, context, origins);
+            Effect::Flush { .. } => self.remove_everything(context, origins),
+            Effect::Clear { .. } | Effect::Copy { .. } => {
+                self.remove_key(&EVERYTHING, context, origins);
             }
-            Effect::Expire { end, .. } => self.remove_all(Scope::UpTo(*end), context, origins),
+            Effect::Expire { end, .. } => self.remove_key(&Hidden::up_to(*end), context, origins),
+            Effect::Discard { hidden, .. } => {
+                let discarded = Discarded::decode(hidden, origins).expect("it was checked before");
+                self.discard(&discarded, context, origins);
+            }
             Effect::Others { kind, .. } => {
                 if off(Rule::Types) {
                     return rivals;
                 }
-                self.remove_all(Scope::OtherThan(*kind), context, origins);
+                self.remove_others(*kind, context, origins);
             }
             Effect::Put { cell, value, .. } => rivals = self.put(cell, value, from, origins),
             Effect::Remove { cell, .. } => rivals = self.remove(cell, context, origins),
@@ -251,42 +217,66 @@ impl General {
                 sum,
                 ..
             } => {
-                let start = if *start == 0 {
-                    from.dot.sequence
-                } else {
-                    *start
-                };
-                let entry = Entry::new(start, from.dot.sequence, *sum, from.stamp);
+                let entry = Entry::of_increment(*start, *sum, (from.dot, from.stamp));
                 let table = self.table_mut(*kind);
                 rivals = table.add(element, from.dot.origin, entry, context, origins);
             }
             Effect::SetString {
-                value, deadline, ..
+                value,
+                deadline,
+                generation,
+                ..
             } => {
-                self.remove_all(Scope::All, context, origins);
-                self.put(&CellId::Type(Kind::String), &[], from, origins);
-                rivals = self.put(&CellId::Element(Kind::String, &[]), value, from, origins);
-                self.put(&CellId::Ttl, &deadline.to_le_bytes(), from, origins);
+                self.remove_everything(context, origins);
+                let set = Scalar::set(&[], value, *deadline, *generation, (from.dot, from.stamp));
+                self.types.retain(|one| one.dot != from.dot);
+                self.types.extend(set.type_write());
+                self.ttl.retain(|one| one.dot != from.dot);
+                self.ttl.extend(set.ttl_write());
+                let stamp = set.newest();
+                let cell = CellId::Element(Kind::String, &[]);
+                rivals = self.put(&cell, value, Writer { stamp, ..from }, origins);
             }
         }
         self.tidy();
         rivals
     }
 
-    fn remove_all(&mut self, scope: Scope, context: Context<'_>, origins: &Origins) {
-        let upto = if let Scope::UpTo(end) = scope {
-            end
-        } else {
-            NEVER
-        };
-        let stays = |kind: Kind| matches!(scope, Scope::OtherThan(kept) if kept == kind.owner());
-        self.types
-            .retain(|one| stays(one.kind) || !context.covers(one.dot) || one.stamp > upto);
-        if !matches!(scope, Scope::OtherThan(_)) {
-            self.ttl.retain(|one| !context.covers(one.dot));
+    fn remove_everything(&mut self, context: Context<'_>, origins: &Origins) {
+        self.remove_key(&EVERYTHING, context, origins);
+        self.types.retain(|one| !context.covers(one.dot));
+    }
+
+    /// Removes the observed TTLs, and the observed types and content in `which`.
+    fn remove_key(&mut self, which: &Hidden, context: Context<'_>, origins: &Origins) {
+        self.types.retain(|one| {
+            one.is_absence() || !context.covers(one.dot) || which.shows(one.dot.origin, one.stamp)
+        });
+        self.ttl.retain(|one| !context.covers(one.dot));
+        for table in &mut self.tables {
+            table.remove_all(context, which, origins);
         }
-        for table in self.tables.iter_mut().filter(|table| !stays(table.kind)) {
-            table.remove_all(context, upto, origins);
+    }
+
+    fn discard(&mut self, discarded: &Discarded, context: Context<'_>, origins: &Origins) {
+        let Discarded { content, kept } = discarded;
+        self.types
+            .retain(|one| one.is_absence() || !context.covers(one.dot));
+        let lasts = |ttl: &TtlDot| {
+            !kept.is_none() && ttl.applies_to(*kept) && ttl.deadline > content.most()
+        };
+        self.ttl
+            .retain(|one| !context.covers(one.dot) || lasts(one));
+        for table in &mut self.tables {
+            table.remove_all(context, content, origins);
+        }
+    }
+
+    fn remove_others(&mut self, kept: Kind, context: Context<'_>, origins: &Origins) {
+        self.types
+            .retain(|one| one.is_absence() || one.kind == kept || !context.covers(one.dot));
+        for table in self.tables.iter_mut().filter(|it| it.kind.owner() != kept) {
+            table.remove_all(context, &EVERYTHING, origins);
         }
     }
 
@@ -303,22 +293,16 @@ impl General {
             context,
         } = from;
         match cell {
-            CellId::Type(kind) => {
+            CellId::Type(_) | CellId::Absence => {
                 self.types.retain(|one| {
-                    one.kind != *kind || (!context.covers(one.dot) && one.dot != dot)
+                    one.cell() != *cell || (!context.covers(one.dot) && one.dot != dot)
                 });
-                self.types.push(TypeDot {
-                    kind: *kind,
-                    dot,
-                    stamp,
-                });
+                self.types.extend(TypeDot::new(cell, value, (dot, stamp)));
             }
             CellId::Ttl => {
                 self.ttl
                     .retain(|one| !context.covers(one.dot) && one.dot != dot);
-                if let Some(end) = End::decode(value) {
-                    self.ttl.push(TtlDot::new((dot, stamp), end));
-                }
+                self.ttl.extend(TtlDot::new(value, (dot, stamp)));
             }
             CellId::Element(Kind::String, element) => {
                 return self.table_mut(Kind::String).put_text(
@@ -356,9 +340,9 @@ impl General {
 
     fn remove(&mut self, cell: &CellId<'_>, context: Context<'_>, origins: &Origins) -> Rivals {
         match cell {
-            CellId::Type(kind) => {
+            CellId::Type(_) | CellId::Absence => {
                 self.types
-                    .retain(|one| one.kind != *kind || !context.covers(one.dot));
+                    .retain(|one| one.cell() != *cell || !context.covers(one.dot));
             }
             CellId::Ttl => self.ttl.retain(|one| !context.covers(one.dot)),
             CellId::Element(kind, element) => {
@@ -413,8 +397,12 @@ impl General {
         self.tidy();
     }
 
-    /// Drops empty tables.
+    /// Drops empty tables, and the room that concurrent types and TTLs have taken.
     pub(crate) fn tidy(&mut self) {
+        if self.types.spilled() || self.ttl.spilled() {
+            self.types.shrink_to_fit();
+            self.ttl.shrink_to_fit();
+        }
         self.tables.retain(|table| !table.is_empty());
     }
 }
@@ -423,6 +411,12 @@ impl General {
 pub(crate) fn check(effect: &Effect<'_>) -> Result<(), DecodeError> {
     let bad = |what| DecodeError { what, offset: 0 };
     match effect {
+        Effect::Put {
+            cell: cell @ (CellId::Type(_) | CellId::Absence),
+            value,
+            ..
+        } if TypeDot::new(cell, value, UNWRITTEN).is_none() => return Err(bad("generation")),
+        Effect::Discard { hidden, .. } => drop(Discarded::decode(hidden, &Origins::default())?),
         Effect::Put {
             cell: CellId::Ttl,
             value,

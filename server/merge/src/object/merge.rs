@@ -7,6 +7,7 @@ use super::{Object, Repr};
 use crate::cell::Cell;
 use crate::collection::leaf::LeafRow;
 use crate::effect::Kind;
+use crate::hidden::NOTHING;
 use crate::origin::{Dot, Origins};
 use crate::vv::VersionVector;
 use std::cmp::Ordering;
@@ -50,7 +51,12 @@ fn merge_general(
         tally: _,
     } = theirs;
     join(&mut mine.types, my_vv, &types, their_vv, |one| {
-        (one.kind as u8, one.dot)
+        let tag = if one.is_absence() {
+            u8::MAX
+        } else {
+            one.kind as u8
+        };
+        (tag, one.dot)
     });
     join(&mut mine.ttl, my_vv, &ttl, their_vv, |one| (0, one.dot));
     for kind in Kind::ALL {
@@ -146,7 +152,11 @@ fn merge_tables(
         };
         let mut cell = cell_of(one);
         merge_cell(&mut cell, my_vv, &cell_of(other), their_vv);
-        merged.push(name, &cell, cell.read(mine.kind, 0, origins).as_deref());
+        merged.push(
+            name,
+            &cell,
+            cell.read(mine.kind, &NOTHING, origins).as_deref(),
+        );
     }
 }
 

@@ -31,13 +31,13 @@ impl Object {
         let mut table = TableBuilder::new(kind);
         table.push(name, &Cell::plain(born.dot, stamp, value), Some(value));
         let mut general = General::new(self.key(), 0);
-        general.types = self.type_writes().collect();
+        general.types = self.type_cells().collect();
         general.ttl = self.ttl_writes().collect();
         general.tables.push(table.finish());
         let outline = Self(Repr::General(Box::new(general)));
         let is_alike = outline.kind(now, origins) == shown
             && outline.has_content() == self.has_content()
-            && outline.hidden_upto(now) == self.hidden_upto(now)
+            && outline.hidden(now) == self.hidden(now)
             && outline.visible_deadline(now) == self.visible_deadline(now);
         if is_alike { outline } else { self }
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! flags u8 | store flags u8 | [type: dot, stamp] | [value: dot, stamp] | [ttl: dot, stamp] | [deadline u64]
-//!   | [contribution, [its removed part]] | key length u8 or u32 | key | value
+//!   | [contribution, [its removed part]] | key length u8, or u32 and the names with their length u8 | key | value
 //! ```
 //! A dot is an origin u32 and a sequence u64. `SET` writes type, value and deadline under one dot, which is then stored
 //! once. A key without a type is empty, or has only the contribution that a removal has left. Any state that does not
@@ -10,15 +10,18 @@
 
 mod change;
 
-pub(crate) use change::{add, changed, put_deadline, put_value, set_string};
+pub(crate) use change::{add, changed, put_deadline, put_type, put_value, set_string};
 
+use super::head::{Names, TtlDot, TypeDot};
 use crate::cell::Cell;
 use crate::cell::counter::Entry;
 use crate::cell::written::{
     WRITTEN_BYTES as DOT_BYTES, Written, put_written, u32_at, u64_at, written_at,
 };
 use crate::context::Context;
-use crate::effect::Number;
+use crate::effect::{Kind, Number};
+use crate::generation::{Naming, Role, Span};
+use crate::hidden::NOTHING;
 use crate::origin::{Dot, OriginIndex};
 use crate::stamp::{NEVER, Stamp};
 
@@ -30,19 +33,22 @@ const TTL_NEVER: u8 = 0b0100;
 const TTL_SAME_DOT: u8 = 0b1000;
 const TTL_OWN_DOT: u8 = 0b1100;
 const HAS_ENTRY: u8 = 16;
-const LONG_KEY: u8 = 32;
+/// The key is long, or its type or TTL names generations.
+const EXTENDED: u8 = 32;
 const TYPELESS: u8 = 64;
 const REMOVED: u8 = 128;
 
 /// Offset of the type cell's stamp.
 const STAMP_AT: usize = 14;
 const ENTRY_BYTES: usize = 4 + 8 + 8 + 9 + 8;
+/// Size of the lengths of a long key and of the names.
+const EXTENSION_BYTES: usize = 4 + 1;
 const REMOVED_BYTES: usize = 8 + 9 + 4 + 8;
 
 /// The fields of the packed form, borrowed from its bytes.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub(crate) struct Scalar<'a> {
-    /// The write of the type cell, whose type is string. If `None`, the key has at most a contribution.
+    /// The write of the type cell, whose type is string, or an absence. Without a type, the key has at most a contribution.
     pub(crate) born: Option<Written>,
     /// The value and its write.
     pub(crate) value: Option<(Dot, Stamp, &'a [u8])>,
@@ -50,6 +56,7 @@ pub(crate) struct Scalar<'a> {
     pub(crate) ttl: Option<(Dot, Stamp, Stamp)>,
     /// One origin's contribution.
     pub(crate) entry: Option<(OriginIndex, Entry)>,
+    pub(crate) names: Names,
     pub(crate) key: &'a [u8],
 }
 
@@ -79,6 +86,8 @@ struct Offsets {
     ttl: usize,
     deadline: usize,
     entry: usize,
+    /// The names end where the key begins.
+    names: usize,
     key: usize,
     key_end: usize,
 }
@@ -109,16 +118,19 @@ fn offsets(bytes: &[u8]) -> Offsets {
     if flags & REMOVED != 0 {
         at += REMOVED_BYTES;
     }
-    let (key, length) = if flags & LONG_KEY == 0 {
-        (at + 1, usize::from(bytes[at]))
+    let (names, key, length) = if flags & EXTENDED == 0 {
+        (at + 1, at + 1, usize::from(bytes[at]))
     } else {
-        (at + 4, u32_at(bytes, at) as usize)
+        let names = at + EXTENSION_BYTES;
+        let key = names + usize::from(bytes[names - 1]);
+        (names, key, u32_at(bytes, at) as usize)
     };
     Offsets {
         value,
         ttl,
         deadline,
         entry,
+        names,
         key,
         key_end: key + length,
     }
@@ -132,24 +144,56 @@ impl<'a> Scalar<'a> {
             value: None,
             ttl: None,
             entry: None,
+            names: Names::default(),
             key,
         }
     }
 
-    /// Builds the result of SET: type, value and deadline under one dot.
+    /// Builds the result of SET: type, value and deadline under one dot. `generation` is 0 if it names none.
+    #[inline]
     pub(crate) fn set(
         key: &'a [u8],
         value: &'a [u8],
         deadline: Stamp,
-        (dot, stamp): Written,
+        generation: Stamp,
+        (dot, mut stamp): Written,
     ) -> Self {
+        let deadline = deadline.max(stamp).max(generation);
+        let mut names = Names::default();
+        if generation != 0 {
+            stamp = generation;
+            names.naming = Naming::WHOLE;
+            names.ttl = Span::of(generation);
+        }
         Self {
             born: Some((dot, stamp)),
             value: Some((dot, stamp, value)),
             ttl: Some((dot, stamp, deadline)),
             entry: None,
+            names,
             key,
         }
+    }
+
+    /// Returns the write of the type cell, or the absence.
+    #[inline]
+    pub(crate) fn type_write(&self) -> Option<TypeDot> {
+        self.born.map(|(dot, stamp)| TypeDot {
+            kind: Kind::String,
+            dot,
+            stamp,
+            naming: self.names.naming,
+        })
+    }
+
+    #[inline]
+    pub(crate) fn ttl_write(&self) -> Option<TtlDot> {
+        self.ttl.map(|(dot, stamp, deadline)| TtlDot {
+            dot,
+            stamp,
+            deadline,
+            span: self.names.ttl,
+        })
     }
 
     fn flags(&self) -> u8 {
@@ -182,15 +226,19 @@ impl<'a> Scalar<'a> {
                 0
             };
         }
-        if self.key.len() > usize::from(u8::MAX) {
-            flags |= LONG_KEY;
+        if self.key.len() > usize::from(u8::MAX) || !self.names.is_empty() {
+            flags |= EXTENDED;
         }
         flags
     }
 
     fn size(&self, flags: u8) -> usize {
         let mut size = 2 + self.key.len() + self.value.map_or(0, |(_, _, value)| value.len());
-        size += if flags & LONG_KEY == 0 { 1 } else { 4 };
+        size += if flags & EXTENDED == 0 {
+            1
+        } else {
+            EXTENSION_BYTES
+        };
         size += if flags & TYPELESS == 0 { DOT_BYTES } else { 0 };
         size += if flags & VALUE_DOT != 0 { DOT_BYTES } else { 0 };
         size += if flags & TTL_MASK == TTL_OWN_DOT {
@@ -214,7 +262,8 @@ impl<'a> Scalar<'a> {
     /// Encodes the packed form into one allocation of exactly its size.
     pub(crate) fn pack(&self, store_flags: u8) -> Box<[u8]> {
         let flags = self.flags();
-        let mut out = Vec::with_capacity(self.size(flags));
+        let names = self.names.to_bytes(self.born.map_or(0, |(_, stamp)| stamp));
+        let mut out = Vec::with_capacity(self.size(flags) + names.len());
         out.push(flags);
         out.push(store_flags);
         if let Some((dot, stamp)) = self.born {
@@ -246,11 +295,13 @@ impl<'a> Scalar<'a> {
                 out.extend_from_slice(&entry.remover.sequence.to_le_bytes());
             }
         }
-        if flags & LONG_KEY == 0 {
-            out.push(u8::try_from(self.key.len()).expect("a longer key sets LONG_KEY"));
+        if flags & EXTENDED == 0 {
+            out.push(u8::try_from(self.key.len()).expect("a longer key sets EXTENDED"));
         } else {
             let length = u32::try_from(self.key.len()).expect("a key fits into a record");
             out.extend_from_slice(&length.to_le_bytes());
+            out.push(u8::try_from(names.len()).expect("names are short"));
+            out.extend_from_slice(&names);
         }
         out.extend_from_slice(self.key);
         if let Some((_, _, value)) = self.value {
@@ -311,6 +362,10 @@ impl<'a> Scalar<'a> {
             value,
             ttl,
             entry,
+            names: Names::read(
+                born.map_or(0, |(_, stamp)| stamp),
+                &bytes[offsets.names..offsets.key],
+            ),
             key: &bytes[offsets.key..offsets.key_end],
         }
     }
@@ -327,7 +382,8 @@ impl<'a> Scalar<'a> {
 
     /// Returns the largest stamp of type and content.
     pub(crate) fn newest(&self) -> Stamp {
-        let born = self.born.map_or(0, |(_, stamp)| stamp);
+        let born = self.born.filter(|_| self.names.naming.role != Role::Absent);
+        let born = born.map_or(0, |(_, stamp)| stamp);
         let value = self.value.map_or(0, |(_, stamp, _)| stamp);
         born.max(value)
             .max(self.entry.map_or(0, |(_, entry)| entry.stamp))
@@ -366,10 +422,33 @@ pub(crate) fn is_born(bytes: &[u8]) -> bool {
     bytes[0] & TYPELESS == 0
 }
 
-/// Returns the dot that created the key.
+/// Whether the type or the TTL names generations.
 #[inline]
-pub(crate) fn creation(bytes: &[u8]) -> Option<Dot> {
-    is_born(bytes).then(|| written_at(bytes, 2).0)
+pub(crate) fn is_named(bytes: &[u8]) -> bool {
+    bytes[0] & EXTENDED != 0 && !names(bytes).is_empty()
+}
+
+#[inline]
+fn names(bytes: &[u8]) -> &[u8] {
+    let offsets = offsets(bytes);
+    &bytes[offsets.names..offsets.key]
+}
+
+/// Returns the write of the type cell, or the absence.
+#[inline]
+pub(crate) fn type_write(bytes: &[u8]) -> Option<TypeDot> {
+    let (dot, stamp) = is_born(bytes).then(|| written_at(bytes, 2))?;
+    let names = if bytes[0] & EXTENDED == 0 {
+        &[]
+    } else {
+        names(bytes)
+    };
+    Some(TypeDot {
+        kind: Kind::String,
+        dot,
+        stamp,
+        naming: Names::read(stamp, names).naming,
+    })
 }
 
 /// Returns the deadline of the TTL cell, or 0 if there is none.
@@ -403,13 +482,13 @@ pub(crate) fn has_content(bytes: &[u8]) -> bool {
     if bytes[0] & (HAS_VALUE | VALUE_DOT) == HAS_VALUE && u64_at(bytes, STAMP_AT) > 0 {
         return true;
     }
-    Scalar::read(bytes).cell().is_visible(0)
+    Scalar::read(bytes).cell().is_visible(&NOTHING)
 }
 
 /// Whether the key is exactly the result of a `SET` without a deadline.
 #[inline]
 pub(crate) fn is_lasting_value(bytes: &[u8]) -> bool {
-    bytes[0] == HAS_VALUE | TTL_NEVER && u64_at(bytes, STAMP_AT) > 0
+    bytes[0] & !EXTENDED == HAS_VALUE | TTL_NEVER && u64_at(bytes, STAMP_AT) > 0
 }
 
 /// Returns stamp and value of a plain string without a contribution. This is the fast path of `GET`.

@@ -32,7 +32,10 @@ impl Object {
                 self.remove_neighbours(&last, rest, context, origins);
             }
             if rest.has_more_on_key() {
-                self.push_run(&last, rest, (dot, stamp.max(1)), origins);
+                let stamp = self
+                    .stamp_of_elements(Kind::List, dot)
+                    .unwrap_or(stamp.max(1));
+                self.push_run(&last, rest, (dot, stamp), origins);
             }
             let Some(next) = rest.next_like(&last, |next| {
                 let Ok(met) = self.apply(next, dot, stamp, context, origins) else {

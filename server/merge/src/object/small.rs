@@ -1,7 +1,7 @@
 //! A small hash, set, sorted set or list in one allocation.
 //!
 //! ```text
-//! 255 | store flags u8 | kind and flags u8 | key length u8 | key
+//! 255 or 254 | store flags u8 | kind and flags u8 | key length u8 | key | [after 254: length u8, names]
 //!     | [type: dot, stamp] | [ttl: dot, stamp, deadline u64] | [newest stamp u64]
 //!     | [roster: length u8, [dot, stamp], value] | leaf
 //! ```
@@ -9,18 +9,22 @@
 //! one element, and no contribution.
 //! Changes other than those of [`apply`] go through a `General`.
 
-use super::general::{General, TtlDot, TypeDot, Writer};
+use super::general::{General, Writer};
+use super::head::{Names, TtlDot, TypeDot};
 use super::table::{Table, TableBuilder};
 use crate::cell::written::{WRITTEN_BYTES, Written, put_written, set_written, u64_at, written_at};
 use crate::collection::leaf::{BYTES_MAX, Content, Leaf, LeafRow, ROWS_MAX, Splice};
 use crate::collection::order::{Order, Target};
 use crate::effect::{CellId, Effect, Kind, ROSTER};
+use crate::hidden::Hidden;
 use crate::origin::Origins;
-use crate::stamp::{End, Stamp};
+use crate::stamp::Stamp;
 use smallvec::SmallVec;
 
 /// First byte of this form. As the flags of a packed string it would mean a value without a type, which cannot occur.
 const MARK: u8 = u8::MAX;
+/// The first byte if the type or the TTL names generations.
+const NAMED_MARK: u8 = MARK - 1;
 const KIND_MASK: u8 = 7;
 const ROSTER_DOT: u8 = 8;
 const TYPE_DOT: u8 = 16;
@@ -61,7 +65,7 @@ impl<'a> Small<'a> {
     /// Returns `None` for the bytes of a packed string.
     #[inline]
     pub(crate) fn new(bytes: &'a [u8]) -> Option<Self> {
-        (bytes[0] == MARK).then_some(Self(bytes))
+        (bytes[0] >= NAMED_MARK).then_some(Self(bytes))
     }
 
     /// Packs an object, if this form can hold its state.
@@ -107,9 +111,10 @@ impl<'a> Small<'a> {
             newest,
             roster,
         } = *head;
-        if !fits(born.kind, leaf.len(), leaf.used().len()) {
+        if !fits(born.kind, leaf.len(), leaf.used().len()) || !born.expires_by(ttl.as_ref()) {
             return None;
         }
+        let names = Names::of(Some(&born), ttl.as_ref()).to_bytes(born.stamp);
         let key_len = u8::try_from(key.len()).ok()?;
         let slots = leaf.to_slots();
         let leaf = slots.as_deref().map_or(leaf, Leaf::new);
@@ -124,10 +129,16 @@ impl<'a> Small<'a> {
             | if ttl.is_some() { HAS_TTL } else { 0 }
             | if has_newest { HAS_NEWEST } else { 0 };
         let start = [MARK, store_flags, born.kind as u8 | flags, key_len];
-        let mut out =
-            Vec::with_capacity(Small(&start).roster_at() + roster.len() + leaf.used().len());
+        let names_bytes = names.len() + usize::from(!names.is_empty());
+        let head_bytes = Small(&start).roster_at() + names_bytes + roster.len();
+        let mut out = Vec::with_capacity(head_bytes + leaf.used().len());
         out.extend_from_slice(&start);
         out.extend_from_slice(key);
+        if !names.is_empty() {
+            out[0] = NAMED_MARK;
+            out.push(u8::try_from(names.len()).ok()?);
+            out.extend_from_slice(&names);
+        }
         if has_dot {
             put_written(&mut out, born.dot, born.stamp);
         }
@@ -162,8 +173,35 @@ impl<'a> Small<'a> {
     }
 
     #[inline]
+    pub(crate) fn is_named(self) -> bool {
+        self.0[0] == NAMED_MARK
+    }
+
+    #[inline]
+    fn type_at(self) -> usize {
+        let at = self.key_end();
+        if self.is_named() {
+            at + 1 + usize::from(self.0[at])
+        } else {
+            at
+        }
+    }
+
+    /// Returns the write of the type cell, and the names.
+    #[inline]
+    fn names(self) -> (Written, Names) {
+        let born = if self.0[2] & TYPE_DOT == 0 {
+            self.leaf().base()
+        } else {
+            written_at(self.0, self.type_at())
+        };
+        let names = self.0.get(self.key_end() + 1..self.type_at());
+        (born, Names::read(born.1, names.unwrap_or_default()))
+    }
+
+    #[inline]
     fn ttl_at(self) -> usize {
-        self.key_end()
+        self.type_at()
             + if self.0[2] & TYPE_DOT == 0 {
                 0
             } else {
@@ -215,26 +253,35 @@ impl<'a> Small<'a> {
     }
 
     pub(crate) fn born(self) -> TypeDot {
-        let (dot, stamp) = if self.0[2] & TYPE_DOT == 0 {
-            self.leaf().base()
-        } else {
-            written_at(self.0, self.key_end())
-        };
-        let kind = self.kind();
-        TypeDot { kind, dot, stamp }
+        let ((dot, stamp), names) = self.names();
+        TypeDot {
+            kind: self.kind(),
+            dot,
+            stamp,
+            naming: names.naming,
+        }
     }
 
-    #[inline]
     pub(crate) fn ttl(self) -> Option<TtlDot> {
         (self.0[2] & HAS_TTL != 0).then(|| {
             let (dot, stamp) = written_at(self.0, self.ttl_at());
-            let deadline = u64_at(self.0, self.ttl_at() + WRITTEN_BYTES);
             TtlDot {
                 dot,
                 stamp,
-                deadline,
+                deadline: self.deadline(),
+                span: self.names().1.ttl,
             }
         })
+    }
+
+    /// Returns the deadline of the TTL cell, or 0 if there is none.
+    #[inline]
+    pub(crate) fn deadline(self) -> Stamp {
+        if self.0[2] & HAS_TTL == 0 {
+            0
+        } else {
+            u64_at(self.0, self.ttl_at() + WRITTEN_BYTES)
+        }
     }
 
     #[inline]
@@ -277,14 +324,14 @@ impl<'a> Small<'a> {
         Some(leaf.row(leaf.scan(name)?))
     }
 
-    /// Returns the number of elements of a type that are stamped after `hide`.
+    /// Returns the number of elements of a type that are visible.
     #[inline]
-    pub(crate) fn visible_count(self, kind: Kind, hide: Stamp) -> usize {
+    pub(crate) fn visible_count(self, kind: Kind, hide: &Hidden) -> usize {
         if kind == Kind::FieldExpiry {
             usize::from(self.roster().is_some_and(|row| row.cell().is_visible(hide)))
         } else if kind != self.kind() {
             0
-        } else if hide == 0 {
+        } else if hide.is_nothing() {
             self.leaf().len()
         } else {
             self.rows()
@@ -294,7 +341,7 @@ impl<'a> Small<'a> {
     }
 }
 
-/// Writes the deadline, or writes or removes one element, in place. Returns `None`, and changes nothing, if the effect does
+/// Writes the type or the deadline, or writes or removes one element, in place. Returns `None`, and changes nothing, if the effect does
 /// anything else, meets a concurrent write, or leads to another form.
 pub(crate) fn apply(
     bytes: &mut Box<[u8]>,
@@ -312,7 +359,18 @@ pub(crate) fn apply(
             cell: CellId::Ttl,
             value,
             ..
-        } => return put_deadline(bytes, End::decode(value)?, from),
+        } => return put_deadline(bytes, &TtlDot::new(value, (from.dot, from.stamp))?, from),
+        Effect::Put {
+            cell: cell @ CellId::Type(_),
+            value,
+            ..
+        } => {
+            return put_type(
+                bytes,
+                &TypeDot::new(&cell, value, (from.dot, from.stamp))?,
+                from,
+            );
+        }
         Effect::Put {
             cell: CellId::Element(kind, name),
             value,
@@ -412,21 +470,61 @@ fn put_roster(bytes: &mut Box<[u8]>, value: &[u8], from: Writer<'_>) -> Option<(
     Some(())
 }
 
+/// Replaces the names and the write of the type.
+fn set_names(bytes: &mut Box<[u8]>, born: &TypeDot, ttl: Option<&TtlDot>) -> Option<()> {
+    let small = Small(bytes);
+    let names = Names::of(Some(born), ttl).to_bytes(born.stamp);
+    let mut head = SmallVec::<u8, 96>::new();
+    if !names.is_empty() {
+        head.push(u8::try_from(names.len()).ok()?);
+        head.extend(&names);
+    }
+    let has_dot = (born.dot, born.stamp) != small.leaf().base();
+    if has_dot {
+        let at = head.len();
+        head.resize(at + WRITTEN_BYTES, 0);
+        set_written(&mut head, at, (born.dot, born.stamp));
+    }
+    let old = small.key_end()..small.ttl_at();
+    if old.len() == head.len() {
+        bytes[old].copy_from_slice(&head);
+    } else {
+        *bytes = [&bytes[..old.start], &head, &bytes[old.end..]]
+            .concat()
+            .into();
+    }
+    bytes[0] = if names.is_empty() { MARK } else { NAMED_MARK };
+    bytes[2] = bytes[2] & !TYPE_DOT | if has_dot { TYPE_DOT } else { 0 };
+    Some(())
+}
+
+/// Writes the type, unless the stored one is concurrent.
+fn put_type(bytes: &mut Box<[u8]>, new: &TypeDot, from: Writer<'_>) -> Option<()> {
+    let small = Small::new(bytes).filter(|small| small.kind() == new.kind)?;
+    let ttl = small.ttl();
+    let fits = from.context.covers(small.born().dot) && new.expires_by(ttl.as_ref());
+    fits.then(|| set_names(bytes, new, ttl.as_ref()))?
+}
+
 /// Sets the deadline, unless the stored one is concurrent.
-fn put_deadline(bytes: &mut Box<[u8]>, end: End, from: Writer<'_>) -> Option<()> {
+fn put_deadline(bytes: &mut Box<[u8]>, ttl: &TtlDot, from: Writer<'_>) -> Option<()> {
     let small = Small::new(bytes)?;
+    let old = small.ttl();
+    if old.is_some_and(|old| old.dot != from.dot && !from.context.covers(old.dot)) {
+        return None;
+    }
+    if small.is_named() || !ttl.span.is_none() {
+        let born = Some(small.born()).filter(|born| born.expires_by(Some(ttl)))?;
+        set_names(bytes, &born, Some(ttl))?;
+    }
+    let small = Small(bytes);
     let at = small.ttl_at();
-    match small.ttl() {
-        Some(old) if old.dot != from.dot && !from.context.covers(old.dot) => return None,
-        Some(_) => {}
-        None => {
-            *bytes = [&bytes[..at], &[0; TTL_BYTES], &bytes[at..]]
-                .concat()
-                .into();
-        }
+    if old.is_none() {
+        *bytes = [&bytes[..at], &[0; TTL_BYTES], &bytes[at..]]
+            .concat()
+            .into();
     }
     bytes[2] |= HAS_TTL;
-    let ttl = TtlDot::new((from.dot, from.stamp), end);
     set_written(bytes, at, (ttl.dot, ttl.stamp));
     bytes[at + WRITTEN_BYTES..at + TTL_BYTES].copy_from_slice(&ttl.deadline.to_le_bytes());
     Some(())

@@ -5,12 +5,10 @@
 //! ```
 
 use super::encode::stored_scalar;
-use super::general::{TtlDot, TypeDot};
 use super::packed::Scalar;
 use super::{Object, Repr};
 use crate::codec::{Reader, put_varint};
 use crate::context::Context;
-use crate::effect::Kind;
 use crate::origin::{Dot, OriginIndex};
 use crate::stamp::{NEVER, Stamp};
 
@@ -30,17 +28,8 @@ impl Object {
         let scalar = stored_scalar(state).filter(|scalar| scalar.entry.is_none())?;
         let (born, value) = (scalar.born?.0, scalar.value?.0);
         let (ttl, ttl_stamp, deadline) = scalar.ttl.unwrap_or((born, 0, NEVER));
-        let creation = TypeDot {
-            kind: Kind::String,
-            dot: born,
-            stamp: scalar.born?.1,
-        };
-        let write = TtlDot {
-            dot: ttl,
-            stamp: ttl_stamp,
-            deadline,
-        };
-        if write.is_orphan(std::iter::once(creation)) {
+        let types = scalar.type_write().into_iter();
+        if scalar.ttl_write().is_some_and(|it| it.is_orphan(types)) {
             return None;
         }
         let mut stub = Vec::new();
@@ -79,7 +68,7 @@ impl Object {
                 return None;
             }
             if reader.is_empty() || reader.rest() == EXPIRES_WHOLE {
-                let empty = Scalar::set(key, &[], deadline, (dot, 1));
+                let empty = Scalar::set(key, &[], deadline, 0, (dot, 1));
                 return Some(Self(Repr::Inline(empty.pack(0))));
             }
         }

@@ -2,6 +2,8 @@
 
 use super::general::General;
 use super::{Form, Object, packed};
+use crate::effect::Kind;
+use crate::hidden::NOTHING;
 use crate::stamp::{NEVER, Stamp};
 
 /// The state of a key, as far as the store keeps track of it.
@@ -9,7 +11,7 @@ use crate::stamp::{NEVER, Stamp};
 pub struct Summary {
     /// See [`Object::has_content`].
     pub has_content: bool,
-    /// Whether it has dead contributions, or type and TTL cells without content.
+    /// Whether it has dead contributions or an absence, or is not void although it has no content.
     pub has_leftovers: bool,
     /// Whether it has a deadline, or fields that may have one.
     pub expires: bool,
@@ -28,8 +30,9 @@ const LASTING: Summary = Summary {
 /// Whether a key has elements of one type, and neither an expiry nor a dead contribution.
 #[inline]
 fn is_lasting_collection(general: &General) -> bool {
-    matches!(&general.tables[..], [only] if only.is_visible(0) && !only.has_dead())
+    matches!(&general.tables[..], [only] if only.is_visible(&NOTHING) && !only.has_dead())
         && general.ttl.is_empty()
+        && matches!(&general.types[..], [only] if only.kind != Kind::String && only.naming.deadline == 0)
 }
 
 impl Object {
@@ -62,9 +65,12 @@ impl Object {
 
     fn summarize(&self) -> Summary {
         let end = self.end();
+        let has_content = self.has_content();
         Summary {
-            has_content: self.has_content(),
-            has_leftovers: self.has_dead() || !(self.holds_content() || self.is_void()),
+            has_content,
+            has_leftovers: self.has_dead()
+                || self.has_absence()
+                || !(has_content || self.is_void()),
             expires: end != NEVER || self.has_field_expiry(),
             next_end: end.min(self.next_field_expiry()),
         }

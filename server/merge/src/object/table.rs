@@ -21,10 +21,11 @@ use crate::collection::order::{Order, Target, key_of};
 use crate::collection::rows::{Rows, RowsBuilder};
 use crate::context::Context;
 use crate::effect::{Kind, Watermark};
+use crate::hidden::{EVERYTHING, Hidden, NOTHING};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
 use crate::position::Side;
 use crate::rivals::Rivals;
-use crate::stamp::{NEVER, Stamp};
+use crate::stamp::Stamp;
 use latest::Latest;
 use std::ops::Range;
 use std::sync::{Arc, OnceLock};
@@ -139,6 +140,15 @@ impl Table {
         }
     }
 
+    /// Makes the table of a string without patches.
+    pub(super) fn of_string(cell: &Cell<'_>) -> Self {
+        // Only the sum of floats depends on the order of the origins, and the compact forms have at most one.
+        let value = cell.read(Kind::String, &NOTHING, &Origins::default());
+        let mut string = TableBuilder::new(Kind::String);
+        string.push(&[], cell, value.as_deref());
+        string.finish()
+    }
+
     /// Returns the leaf from which [`of_leaf`](Self::of_leaf) makes the same table, if there is one.
     pub(crate) fn as_leaf(&self) -> Option<Leaf<'_>> {
         self.shown
@@ -236,26 +246,26 @@ impl Table {
         self.shown.find(target).or_else(unseen)
     }
 
-    /// Returns the number of visible elements stamped after `hide`.
-    pub(crate) fn visible_count(&self, hide: Stamp) -> usize {
-        if hide == 0 {
+    /// Returns the number of visible elements.
+    pub(crate) fn visible_count(&self, hide: &Hidden) -> usize {
+        if hide.is_nothing() {
             return self.shown.len();
         }
-        if self.newest <= hide {
+        if self.newest <= hide.least() {
             return 0;
         }
         let rows = self.shown.iter();
         rows.filter(|row| row.cell().is_visible(hide)).count()
     }
 
-    pub(crate) fn is_visible(&self, hide: Stamp) -> bool {
+    pub(crate) fn is_visible(&self, hide: &Hidden) -> bool {
         if self.kind == Kind::FieldExpiry {
             return false;
         }
-        if hide == 0 {
+        if hide.is_nothing() {
             return !self.shown.is_empty();
         }
-        self.newest > hide && self.shown.iter().any(|row| row.cell().is_visible(hide))
+        self.newest > hide.least() && self.shown.iter().any(|row| row.cell().is_visible(hide))
     }
 
     /// Returns the members of a sorted set, ordered by score and name.
@@ -338,7 +348,7 @@ impl Table {
     }
 
     fn stored(&self, cell: &Cell<'_>, origins: &Origins) -> Stored {
-        Stored::new(cell, cell.read(self.kind, 0, origins).as_deref())
+        Stored::new(cell, cell.read(self.kind, &NOTHING, origins).as_deref())
     }
 
     pub(crate) fn put(
@@ -382,7 +392,8 @@ impl Table {
             .dots
             .iter()
             .any(|one| one.dot != written.0 && one.value != value);
-        let rivals = Rivals::possible_if(has_other_value || cell.live_entries(0).next().is_some());
+        let rivals =
+            Rivals::possible_if(has_other_value || cell.live_entries(&NOTHING).next().is_some());
         let after = self.stored(&cell, origins);
         drop(cell);
         self.store(&target, before, &after);
@@ -469,7 +480,7 @@ impl Table {
         }
         let mut rivals = Rivals::Absent;
         self.change(name, origins, |cell| {
-            cell.remove(context, NEVER);
+            cell.remove(context, &EVERYTHING);
             rivals = Rivals::possible_if(!cell.dots.is_empty());
         });
         rivals
@@ -523,20 +534,24 @@ impl Table {
         });
     }
 
-    /// Removes from all elements the content that the context covers and that is stamped up to `upto`.
-    pub(crate) fn remove_all(&mut self, context: Context<'_>, upto: Stamp, origins: &Origins) {
-        if self.goes_whole(context, upto) {
+    /// Removes from all elements the part of `which` that the context covers.
+    pub(crate) fn remove_all(&mut self, context: Context<'_>, which: &Hidden, origins: &Origins) {
+        if self.goes_whole(context, which.least()) {
             *self = Self::new(self.kind);
             return;
         }
-        if self.has_pages() && self.remove_few(context, upto, origins) {
+        if self.has_pages() && self.remove_few(context, which, origins) {
             return;
         }
         let mut left = TableBuilder::new(self.kind);
         self.visit(&mut |row| {
             let mut cell = row.cell();
-            cell.remove(context, upto);
-            left.push(row.name, &cell, cell.read(self.kind, 0, origins).as_deref());
+            cell.remove(context, which);
+            left.push(
+                row.name,
+                &cell,
+                cell.read(self.kind, &NOTHING, origins).as_deref(),
+            );
             true
         });
         *self = left.finish();

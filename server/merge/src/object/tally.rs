@@ -12,6 +12,7 @@ use super::{Object, Repr};
 use crate::codec::DecodeError;
 use crate::collection::leaf::Pair;
 use crate::effect::{CellId, Effect, Kind};
+use crate::hidden::NOTHING;
 use crate::origin::Origins;
 use crate::position::Side;
 use crate::rivals::Rivals;
@@ -147,7 +148,7 @@ impl Object {
     fn needs_tally(&self, kind: Kind, now: Stamp) -> bool {
         kind == Kind::Hash
             && self.has_more_due_than(UNTALLIED_MAX, now)
-            && self.hidden_upto(now) == 0
+            && self.hidden(now).is_nothing()
     }
 
     #[cold]
@@ -214,7 +215,7 @@ impl Object {
                 let was_expired = tally.counts(self, field, origins);
                 let rivals = self.apply_to_collection(effect, from, origins)?;
                 let is_expired = tally.counts(self, field, origins);
-                let is_stored = self.cell(Kind::Hash, field, origins).is_visible(0);
+                let is_stored = self.cell(Kind::Hash, field, origins).is_visible(&NOTHING);
                 tally.recount(was_expired, is_expired);
                 tally.list(field, is_stored && !is_expired, origins);
                 rivals

@@ -1,6 +1,6 @@
 //! A key as clients see it at a given time (merge-model.md, rules 1, 9, 11 and 12).
 
-use super::general::{General, TypeDot};
+use super::general::General;
 use super::small::Small;
 use super::table::{Table, TableBuilder};
 use super::walk::Walk;
@@ -9,6 +9,7 @@ use crate::cell::counter::Parts;
 use crate::cell::{Cell, Rank, rank};
 use crate::collection::leaf::Pair;
 use crate::effect::{CellId, Kind};
+use crate::hidden::{Hidden, NOTHING};
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::position::Side;
 use crate::stamp::Stamp;
@@ -17,22 +18,27 @@ use std::borrow::Cow;
 impl Object {
     /// Returns the visible type, or `None` if the key is not visible.
     pub fn kind(&self, now: Stamp, origins: &Origins) -> Option<Kind> {
-        let hide = self.hidden_upto(now);
-        if let (Form::Small(small), 0) = (self.form(), hide) {
+        let hide = &self.hidden(now);
+        if let Form::Small(small) = self.form()
+            && hide.is_nothing()
+        {
             return Some(small.kind());
         }
         let kind = self.kind_after(hide, origins);
         kind.filter(|kind| *kind != Kind::Hash || !self.has_only_expired_fields(now, origins))
     }
 
-    pub(crate) fn kind_after(&self, hide: Stamp, origins: &Origins) -> Option<Kind> {
+    pub(crate) fn kind_after(&self, hide: &Hidden, origins: &Origins) -> Option<Kind> {
         let general = match self.form() {
             Form::Packed(bytes) => {
                 if let Some((stamp, _)) = packed::plain_value(bytes) {
-                    return (stamp > hide).then_some(Kind::String);
+                    return (stamp > hide.least()).then_some(Kind::String);
                 }
                 let visible = packed::Scalar::read(bytes).cell().is_visible(hide);
                 return visible.then_some(Kind::String);
+            }
+            Form::Counted(_) => {
+                return self.has_visible(Kind::String, hide).then_some(Kind::String);
             }
             Form::Small(small) => {
                 return (small.visible_count(small.kind(), hide) > 0).then(|| small.kind());
@@ -63,63 +69,53 @@ impl Object {
         found.map(|(kind, _)| kind)
     }
 
-    /// Whether any visible content is stamped after `hide`.
-    pub fn shows_after(&self, hide: Stamp) -> bool {
+    /// Whether any content has neither expired nor lost.
+    pub fn shows_any(&self, now: Stamp) -> bool {
+        self.shows_beside(&self.hidden(now))
+    }
+
+    pub(crate) fn shows_beside(&self, hide: &Hidden) -> bool {
         Kind::ALL.iter().any(|kind| self.has_visible(*kind, hide))
     }
 
-    /// Returns the records that have created the key.
+    /// Returns the records that have created the key. The sequence is 0 if it is unknown.
     pub fn creations(&self) -> impl Iterator<Item = Dot> + '_ {
-        self.types().map(|one| one.dot)
+        self.type_writes().map(|one| Dot {
+            sequence: one.created(),
+            ..one.dot
+        })
     }
 
     /// Whether this origin created the key, with a record after `sequence`.
     #[inline]
     pub fn is_created_after(&self, origin: OriginIndex, sequence: u64) -> bool {
-        let is_later = |dot: Dot| dot.origin == origin && dot.sequence > sequence;
-        match self.form() {
-            Form::Packed(bytes) => packed::creation(bytes).is_some_and(is_later),
-            Form::Small(small) => is_later(small.born().dot),
-            Form::General(general) => {
-                let mut types = general.types.iter();
-                !general.types.is_empty() && types.all(|one| is_later(one.dot))
-            }
-        }
+        let mut creations = self.creations().peekable();
+        creations.peek().is_some()
+            && creations.all(|dot| dot.origin == origin && dot.sequence > sequence)
     }
 
     /// Returns the highest rank among the live writes of a type cell.
-    pub(crate) fn born(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Option<Rank> {
-        self.types()
-            .filter(|one| one.kind == kind && one.stamp > hide)
+    pub(crate) fn born(&self, kind: Kind, hide: &Hidden, origins: &Origins) -> Option<Rank> {
+        self.type_writes()
+            .filter(|one| one.kind == kind && hide.shows(one.dot.origin, one.stamp))
             .map(|one| rank(one.dot, one.stamp, origins))
             .max()
     }
 
-    /// Iterates over the live writes of the type cells.
-    fn types(&self) -> impl Iterator<Item = TypeDot> {
-        let (one, many) = match self.form() {
-            Form::Packed(bytes) => {
-                let (born, kind) = (packed::Scalar::read(bytes).born, Kind::String);
-                (
-                    born.map(|(dot, stamp)| TypeDot { kind, dot, stamp }),
-                    &[][..],
-                )
-            }
-            Form::Small(small) => (Some(small.born()), &[][..]),
-            Form::General(general) => (None, &general.types[..]),
-        };
-        one.into_iter().chain(many.iter().copied())
-    }
-
     /// Whether the key has visible content of this type and nothing else: no other type, and nothing expired.
     pub fn is_only(&self, kind: Kind, now: Stamp) -> bool {
-        self.hidden_upto(now) == 0 && self.has_visible(kind, 0) && !self.has_other_than(kind)
+        self.hidden(now).is_nothing()
+            && self.has_visible(kind, &NOTHING)
+            && !self.has_other_than(kind)
     }
 
-    pub(crate) fn has_visible(&self, kind: Kind, hide: Stamp) -> bool {
+    pub(crate) fn has_visible(&self, kind: Kind, hide: &Hidden) -> bool {
         match self.form() {
             Form::Packed(bytes) => {
                 kind == Kind::String && packed::Scalar::read(bytes).cell().is_visible(hide)
+            }
+            Form::Counted(counted) => {
+                kind == Kind::String && (hide.is_nothing() || counted.cell().is_visible(hide))
             }
             Form::Small(small) => kind == small.kind() && small.visible_count(kind, hide) > 0,
             Form::General(general) => general.has_visible(kind, hide),
@@ -131,8 +127,12 @@ impl Object {
     pub fn has_content(&self) -> bool {
         match self.form() {
             Form::Packed(bytes) => packed::has_content(bytes),
-            Form::Small(_) => true,
-            Form::General(general) => general.tables.iter().any(|table| table.is_visible(0)),
+            Form::Counted(_) | Form::Small(_) => true,
+            Form::General(general) => general.tables.iter().any(|table| match table.kind {
+                // To tell that a collection has lost would take a look at each element.
+                Kind::String => table.is_visible(&self.hidden(0)),
+                _ => table.is_visible(&NOTHING),
+            }),
         }
     }
 
@@ -145,9 +145,10 @@ impl Object {
     pub(crate) fn has_other_type(&self, kind: Kind) -> bool {
         match self.form() {
             Form::Packed(bytes) => kind != Kind::String && !packed::is_void(bytes),
+            Form::Counted(_) => kind != Kind::String,
             Form::Small(small) => small.kind() != kind,
             Form::General(general) => {
-                general.types.iter().any(|one| one.kind != kind)
+                self.type_writes().any(|one| one.kind != kind)
                     || general
                         .tables
                         .iter()
@@ -158,7 +159,7 @@ impl Object {
 
     /// Iterates over every live write with its cell. Instances with equal version vectors must agree on these.
     pub fn dots(&self) -> impl Iterator<Item = (CellId<'_>, Dot)> + '_ {
-        let types = self.types().map(|one| (CellId::Type(one.kind), one.dot));
+        let types = self.type_cells().map(|one| (one.cell(), one.dot));
         let ttl = self.ttl_dots().map(|dot| (CellId::Ttl, dot));
         let elements = Kind::ALL.into_iter().flat_map(move |kind| {
             self.cells(kind).flat_map(move |(name, cell)| {
@@ -174,7 +175,7 @@ impl Object {
         match cell {
             CellId::Element(kind, element) => !self.cell(*kind, element, origins).is_void(),
             CellId::Ttl => self.ttl_writes().next().is_some(),
-            CellId::Type(kind) => self.types().any(|one| one.kind == *kind),
+            CellId::Type(_) | CellId::Absence => self.type_cells().any(|one| one.cell() == *cell),
         }
     }
 
@@ -183,7 +184,8 @@ impl Object {
             Form::Packed(bytes) if kind == Kind::String && element.is_empty() => {
                 packed::Scalar::read(bytes).cell()
             }
-            Form::Packed(_) => Cell::default(),
+            Form::Counted(counted) if kind == Kind::String && element.is_empty() => counted.cell(),
+            Form::Packed(_) | Form::Counted(_) => Cell::default(),
             Form::Small(small) => small
                 .find(kind, element)
                 .map_or_else(Cell::default, |row| row.cell()),
@@ -193,10 +195,10 @@ impl Object {
 
     /// Returns the value of a key that is a string. Numbers are formatted as in Redis.
     pub fn string<'a>(&'a self, now: Stamp, origins: &Origins) -> Option<Cow<'a, [u8]>> {
-        let hide = self.hidden_upto(now);
+        let hide = &self.hidden(now);
         if let Form::Packed(bytes) = self.form() {
             if let Some((stamp, value)) = packed::plain_value(bytes) {
-                return (stamp > hide).then_some(Cow::Borrowed(value));
+                return (stamp > hide.least()).then_some(Cow::Borrowed(value));
             }
             let cell = packed::Scalar::read(bytes).cell();
             return cell.read(Kind::String, hide, origins);
@@ -216,7 +218,7 @@ impl Object {
         now: Stamp,
         origins: &Origins,
     ) -> Option<Cow<'a, [u8]>> {
-        let value = self.element_after(kind, element, self.hidden_upto(now), origins);
+        let value = self.element_after(kind, element, &self.hidden(now), origins);
         value.filter(|_| !self.has_expired(kind, element, now, origins))
     }
 
@@ -224,15 +226,17 @@ impl Object {
         &'a self,
         kind: Kind,
         element: &[u8],
-        hide: Stamp,
+        hide: &Hidden,
         origins: &Origins,
     ) -> Option<Cow<'a, [u8]>> {
         if let Some(table) = self.patched(kind) {
             return table.text(hide, origins);
         }
         let value = match self.form() {
-            Form::Small(small) if hide == 0 => small.find(kind, element).map(|row| row.value),
-            Form::General(general) if hide == 0 => {
+            Form::Small(small) if hide.is_nothing() => {
+                small.find(kind, element).map(|row| row.value)
+            }
+            Form::General(general) if hide.is_nothing() => {
                 let table = general.table(kind)?;
                 table.shown().value(&table.target(element, origins))
             }
@@ -266,19 +270,22 @@ impl Object {
 
     /// Whether all elements of a type are visible, and have the values that are stored with them.
     fn is_as_stored(&self, kind: Kind, now: Stamp) -> bool {
-        kind != Kind::String && self.hidden_upto(now) == 0 && self.next_field_expiry() >= now
+        kind != Kind::String && self.hidden(now).is_nothing() && self.next_field_expiry() >= now
     }
 
     #[inline(never)]
     fn compute_elements<'a>(&'a self, kind: Kind, now: Stamp, origins: &'a Origins) -> Walk<'a> {
-        let hide = self.hidden_upto(now);
+        let hidden = self.hidden(now);
+        let hide = &hidden;
         let patched = self.patched(kind);
         let text = patched.and_then(|table| table.text(hide, origins));
-        let whole = self.table(kind).filter(|_| hide == 0 && patched.is_none());
-        let small = self.small(kind).filter(|_| hide == 0);
+        let whole = self
+            .table(kind)
+            .filter(|_| hide.is_nothing() && patched.is_none());
+        let small = self.small(kind).filter(|_| hide.is_nothing());
         let cells = (whole.or(patched).is_none() && small.is_none()).then(|| self.cells(kind));
         let filtered = cells.into_iter().flatten().filter_map(move |(name, cell)| {
-            cell.read(kind, hide, origins).map(|value| (name, value))
+            cell.read(kind, &hidden, origins).map(|value| (name, value))
         });
         let live = self.few_live_fields(kind, now, origins);
         let whole = if live.is_some() { None } else { whole };
@@ -349,12 +356,12 @@ impl Object {
         self.table(kind).filter(|table| table.is_patched())
     }
 
-    /// Returns the parts of an element that are stamped after `hide`.
+    /// Returns the parts of an element that are visible.
     pub(crate) fn parts(
         &self,
         kind: Kind,
         element: &[u8],
-        hide: Stamp,
+        hide: &Hidden,
         origins: &Origins,
     ) -> Parts<'_> {
         match self.patched(kind) {
@@ -387,7 +394,7 @@ impl Object {
             }
             return Cow::Owned(view);
         }
-        let mut view = self.view_after(kind, self.hidden_upto(now), origins);
+        let mut view = self.view_after(kind, &self.hidden(now), origins);
         if self.has_field_expiry() {
             for field in self.expired(kind, now, origins) {
                 view.to_mut().set_view(field, None, origins);
@@ -396,14 +403,14 @@ impl Object {
         view
     }
 
-    /// Returns the elements of a type that are stamped after `hide`.
-    fn view_after(&self, kind: Kind, hide: Stamp, origins: &Origins) -> Cow<'_, Table> {
-        if hide == 0
+    /// Returns the elements of a type that are visible.
+    fn view_after(&self, kind: Kind, hide: &Hidden, origins: &Origins) -> Cow<'_, Table> {
+        if hide.is_nothing()
             && let Some(table) = self.table(kind)
         {
             return Cow::Borrowed(table);
         }
-        if hide == 0
+        if hide.is_nothing()
             && let Some(small) = self.small(kind)
         {
             return Cow::Owned(small.table());
@@ -423,6 +430,7 @@ impl Object {
             Form::Packed(bytes) if kind == Kind::String => {
                 Some((&[][..], packed::Scalar::read(bytes).cell()))
             }
+            Form::Counted(counted) if kind == Kind::String => Some((&[][..], counted.cell())),
             _ => None,
         };
         let rows = self.table(kind).into_iter().flat_map(Table::rows);
@@ -437,7 +445,7 @@ impl Object {
 
     /// Returns the number of visible elements of a type. Takes constant time unless a deadline has passed.
     pub fn element_count(&self, kind: Kind, now: Stamp, origins: &Origins) -> usize {
-        let count = self.count_after(kind, self.hidden_upto(now));
+        let count = self.count_after(kind, &self.hidden(now));
         if self.has_field_expiry() {
             count - self.expired_count(kind, now, origins)
         } else {
@@ -445,19 +453,19 @@ impl Object {
         }
     }
 
-    pub(crate) fn count_after(&self, kind: Kind, hide: Stamp) -> usize {
+    pub(crate) fn count_after(&self, kind: Kind, hide: &Hidden) -> usize {
         match self.form() {
             Form::Small(small) => small.visible_count(kind, hide),
             Form::General(general) => general
                 .table(kind)
                 .map_or(0, |table| table.visible_count(hide)),
-            Form::Packed(_) => usize::from(self.has_visible(kind, hide)),
+            Form::Packed(_) | Form::Counted(_) => usize::from(self.has_visible(kind, hide)),
         }
     }
 }
 
 impl General {
-    fn has_visible(&self, kind: Kind, hide: Stamp) -> bool {
+    fn has_visible(&self, kind: Kind, hide: &Hidden) -> bool {
         self.table(kind).is_some_and(|table| table.is_visible(hide))
     }
 }

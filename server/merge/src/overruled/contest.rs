@@ -8,6 +8,7 @@ use crate::cell::written::Written;
 use crate::cell::{Cell, Sibling, rank};
 use crate::document::Form;
 use crate::effect::Kind;
+use crate::hidden::NOTHING;
 use crate::hyperloglog::HyperLogLog;
 use crate::object::{Object, TypeDot};
 use crate::origin::{Dot, Origins};
@@ -127,7 +128,7 @@ impl<'a> Contest<'a> {
         let Some(winner) = winner else {
             return;
         };
-        for (origin, entry) in cell.live_entries(0) {
+        for (origin, entry) in cell.live_entries(&NOTHING) {
             let sequence = entry.sequence;
             let dot = Dot { origin, sequence };
             if are_rivals(dot, winner.dot) && parse_number(kind, winner.value).is_none() {

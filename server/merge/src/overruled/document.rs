@@ -4,6 +4,7 @@ use crate::cell::{Cell, Sibling, rank};
 use crate::codec::Reader;
 use crate::document::{self, BLOCK_CHILDREN, Content, Form, Link, Owner, Part, ROOT, TOP};
 use crate::effect::Kind;
+use crate::hidden::NOTHING;
 use crate::object::Object;
 use crate::origin::Origins;
 
@@ -64,7 +65,9 @@ impl<'a> Document<'a> {
         if let Some(root) = self.shown(ROOT) {
             return prefix_of(ROOT, root.value);
         }
-        let (name, _) = self.under(TOP).find(|(_, cell)| cell.is_visible(0))?;
+        let (name, _) = self
+            .under(TOP)
+            .find(|(_, cell)| cell.is_visible(&NOTHING))?;
         Some(document::owners(name).next()?.prefix.to_vec())
     }
 

@@ -4,6 +4,8 @@ use super::contest::{AreRivals, Contest};
 use super::text;
 use crate::deadline::Deadline;
 use crate::effect::Kind;
+use crate::generation::Span;
+use crate::hidden::NOTHING;
 use crate::object::fields::{FieldEnd, expiry_name};
 use crate::object::{Object, TtlDot};
 use crate::stamp::{NEVER, ms_of};
@@ -34,6 +36,7 @@ impl Contest<'_> {
         for loser in object.ttl_writes().filter(|one| is_requested(*one)) {
             let winner = object.ttl_writes().find(|other| {
                 other.deadline > loser.deadline
+                    && (loser.span.is_none() || other.applies_to(loser.span))
                     && disagree(loser, *other)
                     && are_rivals(loser.dot, other.dot)
                     && ms_of(other.deadline) <= ms_of(object.first_deadline())
@@ -55,10 +58,10 @@ impl Contest<'_> {
     ) {
         let origins = self.origins;
         let values = object.cell(Kind::Hash, field, origins);
-        if !values.is_visible(0) {
+        if !values.is_visible(&NOTHING) {
             return;
         }
-        let shown = object.field_write(field, 0, origins);
+        let shown = object.field_write(field, &NOTHING, origins);
         let deadline = object.field_deadline(field, 0, origins).unwrap_or(NEVER);
         let cell = object.cell(Kind::FieldExpiry, &expiry_name(field), origins);
         let expiries = cell.dots.iter().filter_map(|one| {
@@ -66,12 +69,14 @@ impl Contest<'_> {
                 dot: one.dot,
                 stamp: one.stamp,
                 deadline: FieldEnd::decode(one.value)?.deadline,
+                span: Span::NONE,
             })
         });
         let of_value = shown.map(|one| TtlDot {
             dot: one.dot,
             stamp: one.stamp,
             deadline,
+            span: Span::NONE,
         });
         for loser in expiries.clone().filter(|one| is_requested(*one)) {
             let own = values.dots.iter().find(|one| one.dot == loser.dot);

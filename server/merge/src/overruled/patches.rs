@@ -61,10 +61,12 @@ fn undoes(patch: Patch<'_>, old: &[u8], new: &[u8]) -> bool {
 }
 
 /// Returns a patch as text, such as `byte 3: abc` or `bit 7: 01`.
-fn describe(patch: Patch<'_>) -> Vec<u8> {
+pub(super) fn describe(patch: Patch<'_>) -> Vec<u8> {
     match patch {
         Patch::Write { offset, bytes } => [format!("byte {offset}: ").as_bytes(), bytes].concat(),
-        _ => describe_bits(span(patch), |index| written_bit(patch, index)),
+        Patch::Append(bytes) => [b"appended: ", bytes].concat(),
+        Patch::Raise(registers) => format!("{} registers", registers.len()).into_bytes(),
+        Patch::Bits { .. } => describe_bits(span(patch), |index| written_bit(patch, index)),
     }
 }
 

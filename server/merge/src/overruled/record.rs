@@ -6,6 +6,7 @@ use super::text;
 use crate::cell::{Sibling, rank};
 use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind};
+use crate::hidden::NOTHING;
 use crate::object::fields::{is_marker_time, scheduled};
 use crate::object::{Object, TypeDot};
 use crate::origin::{Dot, Origins};
@@ -71,10 +72,12 @@ impl<'a> Meeting<'a> {
         }
     }
 
-    /// Compares the removal of the key, before it is applied.
-    pub(super) fn clear(&mut self) {
+    /// Compares the removal of the key, before it is applied. If it `leaves_absence`, that is compared with the values of a string.
+    pub(super) fn clear(&mut self, leaves_absence: bool) {
         let object = self.object;
-        self.remove(Kind::String, &[]);
+        if !leaves_absence {
+            self.remove(Kind::String, &[]);
+        }
         if object
             .type_writes()
             .all(|one| self.record.context.covers(one.dot))
@@ -161,9 +164,10 @@ impl<'a> Meeting<'a> {
         }
     }
 
-    /// Compares the deadline that the record has written, if any.
-    pub(super) fn compare_deadlines(&mut self) {
+    /// Compares the generation and the deadline that the record has written, if any.
+    pub(super) fn compare_head(&mut self) {
         let are_rivals = |one, other| self.record.are_rivals(one, other);
+        self.contest.generations(self.object, &are_rivals);
         self.contest.deadlines(self.object, &are_rivals);
     }
 
@@ -186,7 +190,12 @@ impl<'a> Meeting<'a> {
     fn put(&mut self, kind: Kind, name: &[u8], value: &[u8]) {
         let record = self.record;
         let are_rivals = |one, other| record.are_rivals(one, other);
-        let write = record.writing(value);
+        // The write may have the stamp of its generation.
+        let own = self.object.stamp_of_elements(kind, record.dot);
+        let write = Sibling {
+            stamp: own.unwrap_or(record.stamp),
+            ..record.writing(value)
+        };
         if let Some(field) = CellId::Element(kind, name).expiring_field() {
             self.contest
                 .field_deadlines(self.object, field, &are_rivals);
@@ -246,7 +255,7 @@ impl<'a> Meeting<'a> {
         for rival in object.type_writes() {
             if rival.kind == kind
                 || !self.record.is_concurrent(rival.dot)
-                || !object.has_visible(rival.kind, 0)
+                || !object.has_visible(rival.kind, &NOTHING)
             {
                 continue;
             }
@@ -255,7 +264,8 @@ impl<'a> Meeting<'a> {
                 .writing(string.unwrap_or(kind.name().as_bytes()));
             let other = typed(object, rival, origins);
             let mut creations = object.type_writes().filter(|one| one.kind == kind);
-            if creates && rank(write.dot, write.stamp, origins) > order(rival) {
+            let own = object.type_writes().find(|one| one.dot == write.dot);
+            if creates && own.is_some_and(|own| order(own) > order(rival)) {
                 self.contest.hidden(other, write);
             } else if creations.all(|one| order(one) < order(rival)) {
                 self.contest.hidden(write, other);

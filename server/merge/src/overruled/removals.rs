@@ -5,6 +5,7 @@ use super::contest::{Contest, only_element};
 use super::text;
 use crate::cell::{Cell, rank};
 use crate::effect::{Kind, ROSTER};
+use crate::hidden::NOTHING;
 use crate::object::Object;
 use crate::origin::Origins;
 use crate::roster::is_on_roster;
@@ -35,7 +36,9 @@ impl Removals<'_> {
         }
         if is_gone {
             let (kind, name) = only_element(mine).unwrap_or((Kind::String, &[][..]));
-            if self.note(contest, kind, name, &mine.cell(kind, name, origins)) {
+            // An absence is compared with the values of a string.
+            let is_known = kind == Kind::String && self.theirs.is_some_and(Object::has_absence);
+            if is_known || self.note(contest, kind, name, &mine.cell(kind, name, origins)) {
                 return;
             }
         }
@@ -49,7 +52,7 @@ impl Removals<'_> {
             return;
         }
         for (field, cell) in mine.cells(Kind::Hash) {
-            let has_field = |it: &Object| it.cell(Kind::Hash, field, origins).is_visible(0);
+            let has_field = |it: &Object| it.cell(Kind::Hash, field, origins).is_visible(&NOTHING);
             if cell.dots.iter().any(|one| !self.their_vv.covers(one.dot))
                 && !self.theirs.is_some_and(has_field)
                 && rosters.iter().any(|one| is_on_roster(one.value, field))

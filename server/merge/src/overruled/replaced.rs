@@ -8,6 +8,7 @@ use super::text;
 use crate::cell::{Cell, Sibling};
 use crate::document::{self, Form, Link, ROOT};
 use crate::effect::{CellId, Effect, Kind};
+use crate::hidden::NOTHING;
 use crate::origin::Dot;
 use std::collections::BTreeMap;
 use tandem_proto::conflict::{EXCERPT_BYTES_MAX, Write};
@@ -247,7 +248,7 @@ fn changes(
             changes.push(describe_value(document, name, *write));
         }
     }
-    for (origin, entry) in cell.live_entries(0) {
+    for (origin, entry) in cell.live_entries(&NOTHING) {
         let sequence = entry.sequence;
         let dot = Dot { origin, sequence };
         if is_wanted(dot) {

@@ -7,6 +7,7 @@ use super::found::Found;
 use super::record::{Arrival, Meeting};
 use super::replaced::{Endangered, json_name, note_late};
 use crate::effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Watermarks};
+use crate::hidden::NOTHING;
 use crate::object::Object;
 use crate::origin::Origins;
 use crate::rivals::Rivals;
@@ -19,6 +20,14 @@ pub fn mark_as_sweep(key: &[u8], out: &mut EffectWriter) {
         cell: CellId::Ttl,
         watermarks: Watermarks::default(),
     });
+}
+
+/// Whether an absence is the only effect that is left on the key, as after the clear of a `DEL`.
+fn ends_with_absence(rest: &EffectReader<'_>) -> bool {
+    let mut rest = rest.clone();
+    rest.next_put()
+        .is_some_and(|(cell, _)| cell == CellId::Absence)
+        && !rest.has_more_on_key()
 }
 
 /// The search for the conflicts of one record.
@@ -58,16 +67,17 @@ impl<'a> Search<'a> {
         origins: &Origins,
     ) {
         let is_json = match effect {
-            Effect::Clear { .. } => object().is_some_and(|it| it.has_visible(Kind::Json, 0)),
+            Effect::Clear { .. } => object().is_some_and(|it| it.has_visible(Kind::Json, &NOTHING)),
             _ => json_name(effect).is_some(),
         };
         if is_json && self.endangered.is_none() {
             self.watch_document(object(), origins);
         }
         match effect {
-            Effect::Clear { .. } if !rest.has_more_on_key() => {
+            Effect::Clear { .. } if !rest.has_more_on_key() || ends_with_absence(rest) => {
                 if let Some(object) = object().filter(|it| !it.is_seen_by(self.record.context)) {
-                    Meeting::new(self.record, object, origins, self.found).clear();
+                    Meeting::new(self.record, object, origins, self.found)
+                        .clear(rest.has_more_on_key());
                 }
             }
             Effect::Put {
@@ -162,6 +172,6 @@ impl<'a> Search<'a> {
         if object.has_differing_types() {
             meeting.compare_type(effects);
         }
-        meeting.compare_deadlines();
+        meeting.compare_head();
     }
 }

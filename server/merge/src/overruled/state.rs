@@ -9,6 +9,8 @@ use super::replaced::Replaced;
 use super::text;
 use crate::cell::{Cell, rank};
 use crate::effect::{CellId, Kind};
+use crate::generation::Naming;
+use crate::hidden::NOTHING;
 use crate::object::{Object, TypeDot, merge_objects};
 use crate::origin::{Dot, Origins};
 use crate::vv::VersionVector;
@@ -33,7 +35,7 @@ impl State<'_> {
     }
 
     fn has_new_increment(self, cell: &Cell<'_>) -> bool {
-        cell.live_entries(0).any(|(origin, entry)| {
+        cell.live_entries(&NOTHING).any(|(origin, entry)| {
             let sequence = entry.sequence;
             self.is_news(Dot { origin, sequence })
         })
@@ -72,7 +74,7 @@ impl Comparison {
     ) {
         compare_cells(mine, my_vv, theirs, their_vv, origins, found);
         let states = [(mine, their_vv), (theirs, my_vv)].map(|(object, other_vv)| {
-            let object = object.filter(|it| it.has_visible(Kind::Json, 0))?;
+            let object = object.filter(|it| it.has_visible(Kind::Json, &NOTHING))?;
             Some(State { object, other_vv })
         });
         if my_vv.is_empty() || states.iter().all(Option::is_none) {
@@ -138,6 +140,7 @@ fn compare_cells(
         states.compare_values(&mut contest, kind);
     }
     states.compare_field_deadlines(&mut contest);
+    states.compare_generations(&mut contest);
     states.compare_deadlines(&mut contest);
 }
 
@@ -228,6 +231,15 @@ impl States<'_> {
         }
     }
 
+    fn compare_generations(&self, contest: &mut Contest<'_>) {
+        let has_news = |it: State<'_>| it.object.type_cells().any(|one| it.is_news(one.dot));
+        let is_named = self.mine.object.is_named() || self.theirs.object.is_named();
+        if is_named && has_news(self.mine) && has_news(self.theirs) {
+            let merged = self.merged(contest.origins);
+            contest.generations(merged, &|one, other| self.are_rivals(one, other));
+        }
+    }
+
     fn compare_deadlines(&self, contest: &mut Contest<'_>) {
         let are_rivals = |one, other| self.are_rivals(one, other);
         let is_disputed = self.mine.object.ttl_writes().any(|one| {
@@ -251,7 +263,7 @@ fn compare_types(contest: &mut Contest<'_>, winning: State<'_>, losing: State<'_
     };
     let mut rivals = losing.object.type_writes();
     if rivals.any(|one| losing.is_news(one.dot) && order(&one) > order(&latest))
-        || !winning.object.has_visible(latest.kind, 0)
+        || !winning.object.has_visible(latest.kind, &NOTHING)
     {
         return;
     }
@@ -263,13 +275,19 @@ fn compare_types(contest: &mut Contest<'_>, winning: State<'_>, losing: State<'_
     {
         for (_, cell) in losing.object.cells(kind) {
             let values = cell.dots.iter().map(|one| (one.dot, one.stamp));
-            let sums = cell.live_entries(0).map(|(origin, entry)| {
+            let sums = cell.live_entries(&NOTHING).map(|(origin, entry)| {
                 let sequence = entry.sequence;
                 (Dot { origin, sequence }, entry.stamp)
             });
             for (dot, stamp) in values.chain(sums) {
                 if losing.is_news(dot) && noted.insert(dot) {
-                    let loser = typed(losing.object, TypeDot { kind, dot, stamp }, origins);
+                    let write = TypeDot {
+                        kind,
+                        dot,
+                        stamp,
+                        naming: Naming::default(),
+                    };
+                    let loser = typed(losing.object, write, origins);
                     contest.hidden(loser, winner);
                 }
             }

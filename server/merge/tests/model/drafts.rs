@@ -6,8 +6,8 @@ use crate::random::Random;
 use std::collections::BTreeMap;
 use tandem_merge::draft::direct;
 use tandem_merge::{
-    AddError, Concurrency, Context, Dot, Draft, EffectReader, EffectWriter, Elements, Kind, NEVER,
-    Number, Object, ObservedTtl, OriginIndex, Origins, Stamp, name_hash, score,
+    AddError, Author, Context, Dot, Draft, EffectReader, EffectWriter, Elements, Kind, NEVER,
+    Number, Object, OriginIndex, Origins, Stamp, name_hash, score,
 };
 use tandem_model::{Shown, Site};
 use tandem_proto::{Epoch, ServerId};
@@ -88,7 +88,7 @@ fn command(random: &mut Random, now: Stamp, only_direct: bool) -> Command {
 fn run_in_draft(draft: &mut Draft<'_>, objects: &Objects, key: &[u8], command: &Command) -> String {
     match command {
         Command::Set(value, deadline) => format!("{:?}", draft.set(key, value, *deadline)),
-        Command::Replace(value) => format!("{:?}", draft.replace(key, value)),
+        Command::Replace(value) => format!("{:?}", draft.set_keeping_ttl(key, value)),
         Command::Put(kind, name, value) => format!("{:?}", draft.put(key, *kind, name, value)),
         Command::Add(kind, name, delta) => format!("{:?}", draft.add(key, *kind, name, *delta)),
         Command::Delete => format!("{:?}", draft.delete(key)),
@@ -111,23 +111,29 @@ fn run_directly(
     command: &Command,
     out: &mut EffectWriter,
 ) -> String {
-    let ttl = ObservedTtl {
-        object,
-        now,
-        concurrency: Concurrency::Excluded,
+    let author = Author {
+        own,
+        ..Author::alone(object, now, origins)
     };
     match command {
         Command::Set(value, deadline) => {
             format!(
                 "{:?}",
-                direct::set_string(object, key, value, *deadline, origins, out)
+                direct::set_string(author, key, value, *deadline, out)
             )
         }
         Command::Replace(value) => {
-            format!("{:?}", direct::replace(ttl, key, value, origins, out))
+            let shown = object.filter(|it| it.kind(now, origins).is_some());
+            if shown.is_none()
+                || !direct::put_elements(author, key, Kind::String, &[(&[], value)], out)
+            {
+                let deadline = shown.and_then(|it| it.visible_deadline(now));
+                direct::set_string(author, key, value, deadline.unwrap_or(NEVER), out);
+            }
+            "()".to_owned()
         }
         Command::Put(kind, name, value) => {
-            let done = direct::put_elements(ttl, key, *kind, &[(name, value)], origins, out);
+            let done = direct::put_elements(author, key, *kind, &[(name, value)], out);
             let hash = object.filter(|object| object.kind(now, origins).is_some());
             let old = hash.and_then(|hash| hash.element(*kind, name, now, origins));
             if done && *kind == Kind::Hash && old.is_none() {
@@ -136,20 +142,15 @@ fn run_directly(
             format!("{done:?}")
         }
         Command::Add(kind, name, delta) => {
-            let done = direct::add(ttl, key, *kind, name, *delta, own, origins, out);
+            let done = direct::add(author, key, *kind, name, *delta, out);
             format!("{done:?}")
         }
-        Command::Delete => format!("{:?}", direct::delete(object, key, now, origins, out)),
+        Command::Delete => format!("{:?}", direct::delete(author, key, out)),
         Command::Expire(deadline) => {
-            format!(
-                "{:?}",
-                direct::expire(object, key, *deadline, now, origins, out)
-            )
+            format!("{:?}", direct::expire(author, key, *deadline, out))
         }
         Command::Sweep => {
-            if let Some(object) = object {
-                direct::sweep(object, now, origins, out);
-            }
+            direct::sweep(author, out);
             "()".to_owned()
         }
         other => unreachable!("{other:?} has no direct form"),
@@ -471,7 +472,7 @@ fn additions_that_do_not_fit_are_refused_and_change_nothing() {
 fn keeping_the_deadline_merges_with_a_concurrent_change_of_it() {
     let mut writer = SingleWriter::new();
     writer.run(|draft| draft.set(b"k", b"v", 500));
-    let effects = writer.run(|draft| draft.replace(b"k", b"w"));
+    let effects = writer.run(|draft| draft.set_keeping_ttl(b"k", b"w"));
     assert_eq!(effects.len(), 1);
     let object = &writer.objects[&b"k"[..]];
     assert_eq!((object.deadline(), writer.string()), (500, None));
@@ -480,7 +481,7 @@ fn keeping_the_deadline_merges_with_a_concurrent_change_of_it() {
         Some(&b"w"[..])
     );
     writer.run(|draft| {
-        draft.replace(b"h", b"new");
+        draft.set_keeping_ttl(b"h", b"new");
         assert_eq!(draft.deadline(b"h"), None);
     });
 }

@@ -144,7 +144,7 @@ fn push_recorded_effect(effect: &Value, out: &mut EffectWriter) {
         "put" => {
             let cell = cell(&effect[1]);
             let value = match cell {
-                CellId::Type(_) => Vec::new(),
+                CellId::Type(_) | CellId::Absence => Vec::new(),
                 CellId::Ttl => deadline(effect[2].as_u64().unwrap()).to_le_bytes().to_vec(),
                 CellId::Element(kind, _) => bytes(kind, &effect[2]),
             };

@@ -4,8 +4,8 @@ use crate::exchange::take;
 use crate::random::Random;
 use std::collections::BTreeMap;
 use tandem_merge::{
-    Concurrency, Context, Dot, Draft, EffectReader, EffectWriter, Kind, Object, ObservedTtl,
-    OriginIndex, Side, direct,
+    Author, Context, Dot, Draft, EffectReader, EffectWriter, Kind, Object, OriginIndex, Side,
+    direct,
 };
 use tandem_model::Site;
 
@@ -147,12 +147,11 @@ fn commands_at_the_ends_written_directly_are_the_same_as_through_a_draft() {
             draft.push(KEY, side, b"new");
             let (mut drafted, mut direct) = (EffectWriter::default(), EffectWriter::default());
             draft.finish(&mut drafted);
-            let ttl = ObservedTtl {
-                object,
-                now: 20,
-                concurrency: Concurrency::Excluded,
+            let author = Author {
+                own: Some(own),
+                ..Author::alone(object, 20, origins)
             };
-            let pushed = direct::push(ttl, KEY, side, &[b"new"], own, origins, &mut direct);
+            let pushed = direct::push(author, KEY, side, &[b"new"], &mut direct);
             assert_eq!(pushed, Some(length + 1));
             assert_eq!(after(&site, &direct), after(&site, &drafted));
             let Some(object) = object else { continue };

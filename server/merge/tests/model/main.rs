@@ -7,6 +7,7 @@
     reason = "helpers of a test fail the test"
 )]
 
+mod applications;
 mod deadlines;
 mod drafts;
 mod exchange;

@@ -55,6 +55,15 @@ fn encoded(object: &Object) -> Vec<u8> {
 
 #[test]
 fn packed_and_general_forms_agree_under_random_effects() {
+    compare_forms(false);
+}
+
+#[test]
+fn packed_and_general_forms_agree_on_generations() {
+    compare_forms(true);
+}
+
+fn compare_forms(are_named: bool) {
     for seed in 0..tandem_support::tier::seeds(3000) {
         let mut random = Random::new(seed);
         let mut table = Table::new();
@@ -66,6 +75,9 @@ fn packed_and_general_forms_agree_under_random_effects() {
         for step in 0..random.between(1, 25) {
             // Every other key is a small hash for most of the time.
             let owned = match (seed % 2, step) {
+                _ if are_named && random.chance(0.8) => {
+                    OwnedEffect::named(&mut random, seed % 2 == 0)
+                }
                 (0, 0) => OwnedEffect::hash(b"key"),
                 (0, _) if random.chance(0.6) => {
                     let [name, value] = [(); 2].map(|()| random.pick(&["", "a", "b", "22"]));

@@ -274,10 +274,9 @@ fn the_sweep_of_a_key_without_content_is_not_a_lost_removal() {
     let now = stamp_of_ms(40);
     let data = &sites[1].data;
     let mut effects = EffectWriter::default();
+    let object = data.objects.get(b"k".as_slice());
     direct::sweep(
-        &data.objects[b"k".as_slice()],
-        now,
-        &data.history.origins,
+        tandem_merge::Author::alone(object, now, &data.history.origins),
         &mut effects,
     );
     mark_as_sweep(b"k", &mut effects);

@@ -71,7 +71,7 @@ fn step(random: &mut Random, draft: &mut Draft<'_>, plain: &mut Vec<u8>) {
         }
         1..4 => {
             *plain = vec![b'x'; LONG_BYTES];
-            let soon = draft.now() + 5_005;
+            let soon = draft.now() + stamp_of_ms(5) + 5;
             draft.set(KEY, plain, random.pick(&[NEVER, NEVER, soon]));
         }
         4..7 => {
@@ -115,7 +115,7 @@ fn step(random: &mut Random, draft: &mut Draft<'_>, plain: &mut Vec<u8>) {
 fn sites_that_exchange_records_and_states_end_with_the_same_string() {
     for seed in (0..300).step_by(tandem_support::tier::stride()) {
         let (mut random, mut sites) = (Random::new(seed), sites());
-        for now in (1..100).map(|round| round * 1_000) {
+        for now in (1..100).map(stamp_of_ms) {
             let at = random.below(3);
             if random.chance(0.4) {
                 take(
@@ -137,7 +137,7 @@ fn sites_that_exchange_records_and_states_end_with_the_same_string() {
             });
             assert!(shown(&sites[at], now) == plain, "seed {seed} at {now}");
         }
-        converge(&mut sites, 100_000);
+        converge(&mut sites, stamp_of_ms(100));
     }
 }
 

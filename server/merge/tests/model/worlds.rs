@@ -11,7 +11,7 @@ mod world;
 use tandem_merge::rules::{Rule, without};
 use world::{Failure, Patience, World};
 
-fn number(name: &str, default: u64) -> u64 {
+pub(crate) fn number(name: &str, default: u64) -> u64 {
     std::env::var(name)
         .ok()
         .and_then(|value| value.parse().ok())

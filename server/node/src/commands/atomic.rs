@@ -126,7 +126,9 @@ pub(super) fn run(
             }
             let mut drafts = ByDatabase::default();
             for view in views {
-                drafts.push(view.number(), view.draft());
+                let mut draft = view.draft();
+                draft.set_concurrency(context.turn.concurrency);
+                drafts.push(view.number(), draft);
             }
             let mut running = AtomicRun {
                 server,
@@ -206,8 +208,8 @@ fn lock<'s>(
     turn: &Turn,
 ) -> Result<ByDatabase<Locked<'s>>, StoreError> {
     // Opening a database waits for a change of role, which waits for the stripes.
-    for (number, _) in needs.0.iter().skip(1) {
-        database(server, number)?;
+    for (number, _) in needs.0.iter() {
+        server.instance.prepare_write(database(server, number)?);
     }
     let mut locks = ByDatabase::default();
     for (number, need) in needs.0.iter() {

@@ -58,6 +58,9 @@ pub(super) fn run(
     let turn = &mut *context.turn;
     let Step { spec, args, .. } = step;
     let database = database(server, step.database)?;
+    if turn.concurrency.is_possible() && spec.is_write() {
+        server.instance.prepare_write(database);
+    }
     let Some(key) = spec.only_key(args.len()).map(|at| args[at]) else {
         return several(context, database, step, reply);
     };
@@ -400,6 +403,7 @@ fn copy_between(
     let turn = &mut *context.turn;
     let from = database(server, session.database)?;
     let to = database(server, target)?;
+    server.instance.prepare_write(to);
     // Databases are locked in the order of their numbers to prevent deadlocks.
     let (mut source, mut into) = if session.database < target {
         let source = from.lock_one(request.source, turn.now)?;
@@ -412,6 +416,8 @@ fn copy_between(
     let kinds = Locked::read_all([&source, &into].into_iter(), |views| {
         let mut read = views[0].draft();
         let mut write = views[1].draft();
+        read.set_concurrency(turn.concurrency);
+        write.set_concurrency(turn.concurrency);
         let kinds = [write.kind(request.target), read.kind(request.source)];
         copy_across(request, &mut read, &mut write, reply);
         write.finish(&mut copy);

@@ -102,6 +102,7 @@ fn is_long_on_key(context: &Context<'_>, step: Step<'_>, at: usize) -> Result<bo
     let Step { spec, args, .. } = step;
     let key = args[at];
     let database = database(context.server, step.database)?;
+    context.server.instance.prepare_write(database);
     let locked = database.lock_key(hash_key(key), key, Access::Any, context.turn.now)?;
     locked.read(|view| {
         if !view.present().is_some_and(|it| it.is_large(LONG_BYTES_MIN)) {

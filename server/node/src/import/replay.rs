@@ -2,7 +2,7 @@
 //! that the data would differ from now on, and ends the import.
 
 use super::error::ImportError;
-use super::writer::{Writer, draft, finish};
+use super::writer::{Writer, finish};
 use crate::state::functions;
 use crate::state::interpreter::{Interpreter, Limit};
 use std::time::{Duration, Instant};
@@ -236,7 +236,7 @@ fn transfer(
     };
     let name = if request.moves { "move" } else { "copy" };
     let (copy, effects) = source.read(|view| {
-        let mut removal = draft(view);
+        let mut removal = writer.draft(view);
         let copy = writer.prepare(&target, |copy, _| {
             checked(name, |reply| {
                 copy_across(request, &mut removal, copy, reply);

@@ -13,11 +13,6 @@ use tandem_merge::{Draft, EffectWriter, NEVER, Stamp};
 use tandem_proto::StoredDatabase;
 use tandem_store::{Database, Locked, LockedView, SYSTEM, StoreError};
 
-/// Returns a draft for which nothing has expired.
-pub(super) fn draft<'l>(view: &'l LockedView<'_, '_>) -> Draft<'l> {
-    Draft::new(view, view.origins(), view.own(), 0)
-}
-
 /// Returns the effects of a draft.
 pub(super) fn finish(mut draft: Draft<'_>) -> EffectWriter {
     // Content that is written after the expiry would outlive it (rule 11), unless the expiry is written again.
@@ -44,6 +39,14 @@ impl<'s> Writer<'s> {
         }
     }
 
+    /// Returns a draft for which nothing has expired.
+    pub(super) fn draft<'l>(&self, view: &'l LockedView<'_, '_>) -> Draft<'l> {
+        let mut draft = view.draft();
+        draft.set_concurrency(self.server.instance.concurrency());
+        draft.show_expired();
+        draft
+    }
+
     /// Checks the number of a database that the source selects.
     pub(super) fn select(&self, number: u32) -> Result<u32, ImportError> {
         let exists = number < self.server.instance.store.count();
@@ -65,10 +68,9 @@ impl<'s> Writer<'s> {
 
     pub(super) fn lock(&self, number: u32, keys: &[&[u8]]) -> Result<Locked<'s>, ImportError> {
         keys.iter().copied().try_for_each(ImportError::check_key)?;
-        let now = self.server.instance.clock.now();
-        Ok(self
-            .database(number)?
-            .lock_keys(keys.iter().copied(), now)?)
+        let (instance, database) = (&self.server.instance, self.database(number)?);
+        instance.prepare_write(database);
+        Ok(database.lock_keys(keys.iter().copied(), instance.clock.now())?)
     }
 
     /// Locks a key of the system database, which has no number that a client could select.
@@ -113,7 +115,7 @@ impl<'s> Writer<'s> {
             random: &mut || fastrand::u64(..),
         };
         locked.read(|view| {
-            let mut draft = draft(view);
+            let mut draft = self.draft(view);
             change(&mut draft, &mut env)?;
             Ok(finish(draft))
         })?
@@ -158,7 +160,7 @@ impl<'s> Writer<'s> {
             locked.read(|view| view.contributors().map(|one| one.key().to_vec()).collect())?;
         locked.remove_in_batches(counters.iter().map(|key| (key.as_slice(), Stamp::MAX)))?;
         let effects = locked.read(|view| {
-            let mut draft = draft(view);
+            let mut draft = self.draft(view);
             draft.flush(view.contributors());
             finish(draft)
         })?;

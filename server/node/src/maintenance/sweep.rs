@@ -107,6 +107,7 @@ impl Sweeper {
                 dirty_bytes_max,
                 log_end: Lsn(log_begun.0.saturating_add(room_bytes)),
                 is_writer: instance.is_writable(),
+                concurrency: instance.concurrency(),
                 is_replaced: instance.tenure.is_replaced(),
                 silence,
                 replicas,

@@ -9,7 +9,6 @@ use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::base::publication::Topic;
 use tandem_link::PreviousKinds;
-use tandem_proto::StoredDatabase;
 use tandem_replication::{Administrator, ClientState};
 use tandem_store::{Database, StoreError};
 
@@ -44,7 +43,7 @@ impl ClientState for Frontend {
         self.notifier.previous_kinds(database, record, now)
     }
 
-    fn publish_events(&self, database: StoredDatabase, record: &[u8], previous: &PreviousKinds) {
+    fn publish_events(&self, database: &Database, record: &[u8], previous: &PreviousKinds) {
         self.notifier.received(database, record, previous);
     }
 

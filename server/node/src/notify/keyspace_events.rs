@@ -24,7 +24,6 @@ use tandem_config::EventClasses;
 use tandem_link::PreviousKinds;
 use tandem_lock::RwLock;
 use tandem_merge::{Draft, Stamp};
-use tandem_proto::StoredDatabase;
 use tandem_proto::command::CommandSpec;
 use tandem_store::{Database, Numbering, StoreError};
 
@@ -150,7 +149,7 @@ impl Notifier {
     }
 
     /// Publishes the events of an applied record from another instance.
-    pub fn received(&self, database: StoredDatabase, record: &[u8], previous: &PreviousKinds) {
+    pub fn received(&self, database: &Database, record: &[u8], previous: &PreviousKinds) {
         if self.is_on() {
             self.publish(received::events(database, record, previous, self.classes()));
         }

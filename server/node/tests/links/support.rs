@@ -238,6 +238,7 @@ impl Node {
             key: key.as_bytes(),
             value: value.as_bytes(),
             deadline: NEVER,
+            generation: 0,
             watermarks: Watermarks::default(),
         });
         let wall = self.instance.clock.now();

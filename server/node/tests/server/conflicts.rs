@@ -1,7 +1,7 @@
 //! The journal of conflicts: who has its entries, and who may read them.
 
 use crate::gate::Gate;
-use crate::support::{Client, Site, pair, primary_with_replica, until};
+use crate::support::{Client, Site, pair, primary_with_replica, until, write_apart};
 use tandem_config::deployment::IDENTITY_FILE;
 use tandem_proto::conflict::{Conflict, Excerpt, Page, Rule, Write};
 use tandem_proto::{Epoch, ServerId, StoredDatabase};
@@ -166,20 +166,6 @@ fn a_move_to_another_data_set_is_unfinished_until_the_old_journal_is_gone() {
     wait_for_entries(&site, 1);
     assert_eq!(read(&mut site.client(), "0"), [conflict("new")]);
     assert_eq!(read(&mut primary.client(), "0"), [conflict("new")]);
-}
-
-/// Lets each master of a pair run its lines while the other one is down.
-fn write_apart(one: &mut Site, two: &mut Site, first: &[&str], second: &[&str]) {
-    two.end();
-    for line in first {
-        one.client().call_line(line);
-    }
-    one.end();
-    two.begin();
-    for line in second {
-        two.client().call_line(line);
-    }
-    one.begin();
 }
 
 fn wait_for_values_of(site: &Site, keys: &[&str]) {

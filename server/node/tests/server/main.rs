@@ -27,6 +27,7 @@ mod features;
 mod feed;
 mod files;
 mod gate;
+mod generations;
 mod healing;
 mod holds;
 mod import;

@@ -375,6 +375,20 @@ pub(crate) fn pair_on(words: &[&str], machines: [Machine; 2]) -> (Site, Site) {
     (one, two)
 }
 
+/// Lets each master of a pair run its lines while the other one is down.
+pub(crate) fn write_apart(one: &mut Site, two: &mut Site, first: &[&str], second: &[&str]) {
+    two.end();
+    for line in first {
+        one.client().call_line(line);
+    }
+    one.end();
+    two.begin();
+    for line in second {
+        two.client().call_line(line);
+    }
+    one.begin();
+}
+
 /// Waits until two instances have [settled](Settling), with the same visible data.
 #[track_caller]
 pub(crate) fn converged(one: &Site, two: &Site) {

@@ -378,10 +378,11 @@ fn the_status_summarises_old_origins_and_still_counts_their_records() {
         let rows = rows.filter(|row| row.server_id == ServerId(1) && row.epoch == Epoch::NONE);
         rows.fold((0, 0), |(count, sum), row| (count + 1, sum + row.high))
     };
-    assert_eq!(of_one(&full), (100, LIVES + 1));
+    // The write follows the mark of the level.
+    assert_eq!(of_one(&full), (100, LIVES + 2));
     for site in [&one, &two] {
         // 80 origins in one row, 19 other closed ones, and the current one.
-        assert_eq!(of_one(&site.status()), (21, LIVES + 1));
+        assert_eq!(of_one(&site.status()), (21, LIVES + 2));
     }
     let status = two.status();
     let mut rows = full.rows_to_compare(&status);

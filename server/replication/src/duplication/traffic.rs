@@ -42,9 +42,18 @@ pub(super) fn received(all: &mut Traffic, message: &Message<'_>) {
         while let Ok(Some(effect)) = effects.next_effect() {
             match effect {
                 Effect::Put {
-                    cell: CellId::Type(_) | CellId::Ttl | CellId::Element(Kind::FieldExpiry, _),
+                    cell:
+                        CellId::Type(_)
+                        | CellId::Ttl
+                        | CellId::Absence
+                        | CellId::Element(Kind::FieldExpiry, _),
                     ..
                 }
+                | Effect::Remove {
+                    cell: CellId::Absence,
+                    ..
+                }
+                | Effect::Discard { .. }
                 | Effect::Others { .. } => {}
                 _ if effect.writes_content() => puts += 1,
                 _ => removes += 1,

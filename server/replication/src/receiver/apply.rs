@@ -110,8 +110,8 @@ impl Host for Applier {
             .previous_kinds(&shared.instance, database, record)
     }
 
-    fn applied(&self, database: StoredDatabase, record: &[u8], previous: &PreviousKinds) {
-        if self.shared.instance.shards.shows(database) {
+    fn applied(&self, database: &Database, record: &[u8], previous: &PreviousKinds) {
+        if self.shared.instance.shards.shows(database.number) {
             self.shared
                 .clients
                 .publish_events(database, record, previous);

@@ -6,7 +6,6 @@ use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::base::publication::Topic;
 use tandem_link::PreviousKinds;
-use tandem_proto::StoredDatabase;
 use tandem_store::{Database, StoreError};
 
 /// A user with full access, whose password also admits a link.
@@ -45,7 +44,7 @@ pub trait ClientState: Send + Sync {
     ) -> PreviousKinds;
 
     /// Publishes the keyspace events of a record that was applied.
-    fn publish_events(&self, database: StoredDatabase, record: &[u8], previous: &PreviousKinds);
+    fn publish_events(&self, database: &Database, record: &[u8], previous: &PreviousKinds);
 
     /// Serves the clients that are blocked on keys which have received content.
     fn serve_blocked(

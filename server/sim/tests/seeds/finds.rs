@@ -73,12 +73,12 @@ fn assert_found(sabotage: Sabotage, class: &str, known: &Expect) {
 #[test]
 fn without_the_rw_port_clients_stay_split_and_planned_moves_duplicate_ids() {
     assert_found(Sabotage::NoRwPort, "two writers", &expect!["16"]);
-    assert_found(Sabotage::NoRwPort, "duplicate id", &expect!["104"]);
+    assert_found(Sabotage::NoRwPort, "duplicate id", &expect!["80"]);
 }
 
 #[test]
 fn without_doubt_an_old_request_undoes_an_acknowledged_write() {
-    assert_found(Sabotage::NoDoubt, "undone write", &expect!["13"]);
+    assert_found(Sabotage::NoDoubt, "undone write", &expect!["145"]);
 }
 
 #[test]
@@ -86,18 +86,18 @@ fn a_sweep_that_ignores_unclosed_origins_brings_keys_back_and_loses_extensions()
     let _without = without(Rule::Unclosed);
     // Only a write that does not repeat the deadline, as in release 0.1.0, can bring a key back.
     let _without_repeats = without(Rule::RepeatedDeadline);
-    assert_found(Sabotage::None, "expired key returns", &expect!["100"]);
-    assert_found(Sabotage::None, "extended TTL lost", &expect!["140"]);
+    assert_found(Sabotage::None, "expired key returns", &expect!["129"]);
+    assert_found(Sabotage::None, "extended TTL lost", &expect!["145"]);
 }
 
 #[test]
 fn each_fault_of_the_shell_is_found() {
     for (sabotage, known) in [
-        (Sabotage::AnswerBeforeWritten, expect!["297"]),
-        (Sabotage::AnswerBeforeDurable, expect!["37"]),
+        (Sabotage::AnswerBeforeWritten, expect!["98"]),
+        (Sabotage::AnswerBeforeDurable, expect!["21"]),
         (Sabotage::SyncThatLies, expect!["2"]),
-        (Sabotage::SameOrigin, expect!["10"]),
-        (Sabotage::ViewOutlivesRun, expect!["214"]),
+        (Sabotage::SameOrigin, expect!["29"]),
+        (Sabotage::ViewOutlivesRun, expect!["429"]),
         (Sabotage::BlindView, expect!["21"]),
         (Sabotage::AlwaysPartial, expect!["2"]),
         (Sabotage::LostRecords, expect!["2"]),
@@ -110,8 +110,8 @@ fn each_fault_of_the_shell_is_found() {
 fn each_of_these_rules_is_needed() {
     for (rule, known) in [
         (Rule::Idempotence, expect!["10"]),
-        (Rule::Contexts, expect!["56"]),
-        (Rule::Watermarks, expect!["300"]),
+        (Rule::Contexts, expect!["526"]),
+        (Rule::Watermarks, expect!["62"]),
     ] {
         println!("without {rule:?}");
         let _without = without(rule);
@@ -144,7 +144,7 @@ fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
     assert_needed(
         tandem_link::Rule::Commit,
         "shown record lost",
-        &expect!["2963"],
+        &expect!["83"],
     );
 }
 
@@ -167,7 +167,7 @@ fn a_quorum_that_merges_tails_has_concurrent_records() {
     assert_needed(
         tandem_link::Rule::Discard,
         "concurrent records",
-        &expect!["11891"],
+        &expect!["14327"],
     );
 }
 

@@ -232,6 +232,12 @@ fn every_seed_converges_and_keeps_acknowledged_writes() {
     );
 }
 
+/// The digest of this world reads a patched string, of which one value has expired, after a client has read it.
+#[test]
+fn a_cached_string_shows_no_hidden_value() {
+    attempt(397, Sabotage::None).expect("the seed passes");
+}
+
 #[test]
 fn a_seed_always_gives_the_same_run() {
     let mut seeds = vec![FIRST_SHARDED, seed_in_turn(0), 2, FIRST_ELECTING + 5, 1];

@@ -1,4 +1,4 @@
-//! Removes expired keys and dead counters, and writes the heartbeats that this needs. `Sweep`, the decision, is the
+//! Removes expired keys, absences and dead counters, and writes the heartbeats that this needs. `Sweep`, the decision, is the
 //! server's code. The loop around it imitates the server's sweep and heartbeat tasks.
 
 use crate::failure::Failure;
@@ -10,11 +10,11 @@ use tandem_link::source::Receiver;
 use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
 use tandem_merge::stamp::ms_of;
-use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
+use tandem_merge::{Author, Concurrency, EffectWriter, Objects, Origin, Stamp};
 use tandem_proto::InstanceId;
 use tandem_proto::status::LinkKind;
 use tandem_store::Database;
-use tandem_store::database::Garbage;
+use tandem_store::database::{Garbage, Unsettled};
 use tandem_store::hash::STRIPES;
 
 impl World {
@@ -47,7 +47,8 @@ impl World {
         } else {
             0
         };
-        let (mut due, mut is_awaited) = (Vec::new(), database.take_owed_heartbeat());
+        let (mut due, mut settled) = (Vec::new(), Vec::new());
+        let mut is_awaited = database.take_owed_heartbeat();
         {
             let commit = database.commit();
             let group = identity.server_id();
@@ -62,9 +63,18 @@ impl World {
                     due.push(&ended.key);
                 }
             }
+            for key in found.iter().flat_map(|one| &one.unsettled) {
+                is_awaited |= sweep.owes_heartbeat(&key.absence());
+                if sweep.may_settle(&key.absence()) && !is_held {
+                    settled.push(key);
+                }
+            }
         }
         for key in due {
             self.report.swept += u64::from(remove(database, key, now)?);
+        }
+        for key in settled {
+            settle(database, key, now)?;
         }
         self.write_heartbeat(at, database, is_awaited)
     }
@@ -141,9 +151,29 @@ fn remove(database: &Database, key: &[u8], now: Stamp) -> Result<bool, Failure> 
     let (mut effects, now) = (EffectWriter::default(), locked.now());
     locked.read(|view| {
         let object = view.object(key);
-        if let Some(object) = object.filter(|one| !one.is_void() && one.hidden_upto(now) > 0) {
-            direct::sweep(object, now, view.origins(), &mut effects);
+        if object.is_some_and(|one| one.hidden(now).has_expired()) {
+            let author = Author {
+                own: locked.own(),
+                ..Author::alone(object, now, view.origins())
+            };
+            direct::sweep(author, &mut effects);
         }
     })?;
     Ok(answered(locked.commit(&effects))?.is_some())
+}
+
+/// Removes the absences of a key, unless a later removal has left another.
+fn settle(database: &Database, key: &Unsettled, now: Stamp) -> Result<(), Failure> {
+    let mut locked = database.lock_one(&key.key, now)?;
+    let (mut effects, now) = (EffectWriter::default(), locked.now());
+    locked.read(|view| {
+        let object = view.object(&key.key).filter(|it| it.absence().1 == key.by);
+        let author = Author {
+            own: locked.own(),
+            concurrency: Concurrency::Always,
+            ..Author::alone(object, now, view.origins())
+        };
+        direct::settle(author, &mut effects);
+    })?;
+    answered(locked.commit(&effects)).map(drop)
 }

@@ -24,6 +24,13 @@ fn run(
     answered(commit(database, (life, now), commands, random)?.1)
 }
 
+/// Lets three in four origins name generations. The others write as while the level waits, and so do shards.
+fn raise_level(instance: &Instance, database: &Database, life: Origin) {
+    if !instance.shards.is_enabled() && !life.incarnation.is_multiple_of(4) {
+        database.admit_generations();
+    }
+}
+
 /// The replies to commands, and the result of writing their record.
 type Committed = (Vec<u8>, Result<Option<Receipt>, StoreError>);
 
@@ -97,6 +104,7 @@ pub(crate) fn request(
     else {
         return Ok(None);
     };
+    raise_level(instance, database, life);
     let words = line.split(' ').map(Vec::from).collect();
     let (reply, written) = commit(database, (life, instance.now(now_ms)), &[words], random)?;
     let Ok(receipt) = written else {
@@ -196,6 +204,7 @@ pub(crate) fn act(
     if random.below(3) == 0 {
         let number = ledger.next();
         let add = vec!["SADD".into(), key_of(life), number.to_string().into()];
+        raise_level(instance, database, life);
         let receipt = run(database, (life, now), &[add], random)?;
         if let Some(receipt) = receipt {
             ledger.tried(at, life, number, receipt.lsn);
@@ -203,7 +212,10 @@ pub(crate) fn act(
         return Ok(receipt.is_some());
     }
     let receipt = match random.below(100) {
-        0..95 => run(database, (life, now), &commands::draw(random), random)?,
+        0..95 => {
+            raise_level(instance, database, life);
+            run(database, (life, now), &commands::draw(random), random)?
+        }
         95 if flushes => flush(database, now)?,
         _ => answered(database.append_heartbeat(now, false, &[]).map(Some))?,
     };

@@ -15,6 +15,7 @@ use crate::error::StoreError;
 use crate::hash::{SliceId, hash_key};
 use crate::record_info::RecordInfo;
 use crate::tree::ReadScope;
+use tandem_merge::effect::generation_of;
 use tandem_merge::{Dot, Effect, EffectReader, Object, VersionVector};
 
 impl Cells {
@@ -42,9 +43,10 @@ impl Cells {
             let source = guards
                 .stripe(from)
                 .and_then(|stripe| stripe.find(scope, from, source));
+            let stamp = generation_of(effects, key).unwrap_or(record.stamp);
             let copy = source
                 .filter(|_| is_new)
-                .and_then(|source| source.copied(key, kind, (record.dot, record.stamp), seen));
+                .and_then(|source| source.copied(key, kind, (record.dot, stamp), seen));
             let Some(stripe) = guards.stripe_mut(hash) else {
                 continue;
             };

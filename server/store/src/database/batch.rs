@@ -20,7 +20,7 @@ use crate::record_info::RecordInfo;
 use smallvec::SmallVec;
 use tandem_merge::history::Admission;
 use tandem_merge::record::has_merge_step;
-use tandem_merge::{Dot, Effect, EffectReader, RecordHeader, VersionVector};
+use tandem_merge::{Dot, Effect, EffectReader, Lapse, RecordHeader, VersionVector};
 
 /// Least number of records in a batch.
 const BATCH_RECORDS_MIN: usize = 64;
@@ -82,7 +82,7 @@ impl<'r> Plan<'r> {
         let mut begun: Option<(&[u8], usize)> = None;
         let mut offset = 0;
         while let Some(effect) = reader.next_effect().ok()? {
-            let may_be_renewed = is_writer && matches!(effect, Effect::Expire { .. });
+            let may_be_renewed = is_writer && Lapse::in_effect(&effect).is_some();
             if may_be_renewed || matches!(effect, Effect::Copy { .. }) {
                 return None;
             }

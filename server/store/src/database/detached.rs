@@ -10,7 +10,7 @@ use crate::observer::read_copies;
 use crate::tree::Tree;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use tandem_merge::{Draft, Object, Objects, OriginIndex, Origins, Stamp};
+use tandem_merge::{Draft, Hidden, Object, Objects, OriginIndex, Origins, Stamp};
 
 /// Keys as they were at one moment.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ struct Watch {
 #[derive(Debug, PartialEq, Eq)]
 struct Expiry {
     is_shown: bool,
-    hidden_upto: Option<Stamp>,
+    hidden: Option<Hidden>,
 }
 
 impl Locked<'_> {
@@ -98,7 +98,7 @@ impl Locked<'_> {
     fn expiry_of(&self, key: &[u8]) -> Result<Expiry, StoreError> {
         self.read(|view| Expiry {
             is_shown: view.is_shown(key),
-            hidden_upto: view.object(key).map(|it| it.hidden_upto(self.now)),
+            hidden: view.object(key).map(|it| it.hidden(self.now)),
         })
     }
 }

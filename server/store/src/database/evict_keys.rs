@@ -39,7 +39,7 @@ impl Database {
     pub fn measure_some(&self, cursor: u64, now: Stamp) -> Result<(u64, Vec<u64>), StoreError> {
         let (mut sizes, mut paged) = (Vec::new(), Vec::new());
         let next = self.scan(cursor, MEASURED_PER_STEP, &|| true, |object, _| {
-            let is_shown = object.shows_after(object.hidden_upto(now));
+            let is_shown = object.shows_any(now);
             if is_shown && object.has_pages() {
                 paged.push(object.key().to_vec());
             } else if is_shown {

@@ -1,5 +1,5 @@
-//! Finds garbage: expired keys, keys without content, and dead contributions to counters (merge-model.md, rules 9 to
-//! 11). The caller decides whether to remove it.
+//! Finds garbage: expired keys, keys without content, absences, and dead contributions to counters (merge-model.md,
+//! rules 9 to 11, and 24). The caller decides whether to remove it.
 //!
 //! A key in memory is found through the agenda of its slice. For the others, see `due_on_disk.rs`.
 
@@ -52,6 +52,28 @@ impl Ended {
     }
 }
 
+/// A key with an absence, or with nothing but content that has lost.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unsettled {
+    /// The name of the key.
+    pub key: Vec<u8>,
+    /// The time of the latest absence.
+    pub time: Stamp,
+    /// The records that have left absences.
+    pub by: SmallVec<Dot, 2>,
+}
+
+impl Unsettled {
+    /// Returns what the other masters have to confirm.
+    pub fn absence(&self) -> Expired<'_> {
+        Expired {
+            end: self.time,
+            by: &self.by,
+            is_only_here: false,
+        }
+    }
+}
+
 /// The garbage that a search has found.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Found {
@@ -59,6 +81,8 @@ pub struct Found {
     pub ended: Vec<Ended>,
     /// Keys of which only type or TTL is left.
     pub hollow: Vec<Vec<u8>>,
+    /// Keys whose removal may still meet a concurrent write.
+    pub unsettled: Vec<Unsettled>,
     /// Keys with dead contributions.
     pub dead: Vec<Vec<u8>>,
     /// Hashes with expired fields.
@@ -70,6 +94,7 @@ impl Found {
     pub fn is_empty(&self) -> bool {
         self.ended.is_empty()
             && self.hollow.is_empty()
+            && self.unsettled.is_empty()
             && self.dead.is_empty()
             && self.fields.is_empty()
     }
@@ -77,6 +102,7 @@ impl Found {
     pub(super) fn append(&mut self, other: Self) {
         self.ended.extend(other.ended);
         self.hollow.extend(other.hollow);
+        self.unsettled.extend(other.unsettled);
         self.dead.extend(other.dead);
         self.fields.extend(other.fields);
     }
@@ -114,18 +140,25 @@ impl Found {
         if object.is_void() {
             return NEVER;
         }
-        if !object.holds_content() {
-            self.hollow.push(key());
-        } else if end < now && object.has_content() {
+        if end < now && object.has_content() {
             self.ended.push(Ended {
                 key: key(),
                 end,
                 created: object.created_at(),
-                by: object.ttl_dots().collect(),
+                by: object.deadline_dots().collect(),
                 is_only_here,
-                is_shown: object.shows_after(object.hidden_upto(now)),
+                is_shown: object.shows_any(now),
                 is_unread: false,
             });
+        } else if object.is_unsettled() {
+            let (time, by) = object.absence();
+            self.unsettled.push(Unsettled {
+                key: key(),
+                time,
+                by,
+            });
+        } else if !object.holds_content() {
+            self.hollow.push(key());
         } else if object.has_dead() {
             self.dead.push(key());
         }

@@ -452,6 +452,7 @@ impl Database {
             concurrent: AtomicU64::new(0),
             owes_heartbeat: AtomicBool::new(false),
             owes_confirmation: AtomicBool::new(false),
+            admits_generations: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
             sendings: Mutex::new(0),
             needs_checkpoint: AtomicBool::new(report.damage.is_some() || report.given_up > 0),

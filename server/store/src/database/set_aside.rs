@@ -96,6 +96,7 @@ fn name_of(cell: &CellId<'_>) -> String {
     match cell {
         CellId::Type(kind) => format!("type {kind:?}"),
         CellId::Ttl => "expiry".to_owned(),
+        CellId::Absence => "absence".to_owned(),
         CellId::Element(kind, name) => format!("{kind:?} {}", quoted(name)),
     }
 }
@@ -105,6 +106,7 @@ fn describe(effect: &Effect<'_>) -> String {
         Effect::Flush { .. } => return "remove all keys".to_owned(),
         Effect::Clear { .. } => "remove".to_owned(),
         Effect::Expire { .. } => "expire".to_owned(),
+        Effect::Discard { .. } => "remove what has expired or lost".to_owned(),
         Effect::Others { kind, .. } => format!("remove types other than {kind:?}"),
         Effect::Put { cell, value, .. } => format!("put {} {}", name_of(cell), quoted(value)),
         Effect::Remove { cell, .. } => format!("remove {}", name_of(cell)),

@@ -113,7 +113,7 @@ fn run(seed: u64) {
     for site in &world.sites {
         // A key that has expired as a whole is left to rule 11.
         let hash = site.data.objects.get(&b"h"[..]);
-        let hash = hash.filter(|hash| hash.hidden_upto(stamp_of_ms(world.now_ms)) == 0);
+        let hash = hash.filter(|hash| hash.hidden(stamp_of_ms(world.now_ms)).is_nothing());
         assert!(
             !hash.is_some_and(Object::has_field_expiry),
             "{}",

@@ -142,7 +142,7 @@ fn writes_repeat_the_deadline_only_if_concurrency_is_possible() {
     ];
     for concurrency in [Concurrency::Excluded, Concurrency::AfterFailover] {
         for write in writes {
-            let mut site = Site::new();
+            let mut site = Site::without_generations();
             site.concurrency = concurrency;
             site.run_all(&[write, "EXPIRE k 100", "EXPIRE k 10", write]);
             let object = site.table.object(b"k").expect("the key");

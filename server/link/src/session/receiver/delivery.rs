@@ -111,8 +111,7 @@ impl Delivery<'_> {
             Applied::Applied(_, lsn) => {
                 done.applied += 1;
                 done.end = lsn;
-                let number = self.incoming.database.number;
-                self.host.applied(number, record, before);
+                self.host.applied(&self.incoming.database, record, before);
             }
             Applied::Skipped(_) => done.duplicates += 1,
         }

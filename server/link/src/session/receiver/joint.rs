@@ -78,7 +78,7 @@ impl ReceiverSession {
         for ((part, previous), outcome) in parts.iter().zip(&previous).zip(outcomes) {
             if let Applied::Applied(..) = outcome {
                 count += 1;
-                host.applied(part.database.number, part.record, previous);
+                host.applied(part.database, part.record, previous);
             }
         }
         Ok(count)

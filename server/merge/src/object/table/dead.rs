@@ -4,6 +4,7 @@ use super::{CounterCounts, Stored, Table, change_side, name_only};
 use crate::cell::counter::Entry;
 use crate::collection::order::{Order, Target};
 use crate::collection::rows::Rows;
+use crate::hidden::NOTHING;
 use crate::origin::{OriginIndex, Origins};
 use crate::position::Side;
 
@@ -27,7 +28,7 @@ impl Table {
                 .retain(|(origin, entry)| entry.is_alive() || !goes(*origin, entry));
             // Storing an unchanged cell would turn its page into a leaf that the store has not accounted for.
             if cell.counts.len() < count {
-                let value = cell.is_visible(0).then_some(row.value);
+                let value = cell.is_visible(&NOTHING).then_some(row.value);
                 changed.push((row.name.to_vec(), before, Stored::new(&cell, value)));
             }
         }

@@ -9,9 +9,9 @@ use crate::collection::pages::{PageId, Pages};
 use crate::collection::rows::{NewNode, Redot, Rows, Subtree};
 use crate::context::Context;
 use crate::effect::Kind;
+use crate::hidden::Hidden;
 use crate::origin::{OriginSet, Origins};
 use crate::position::Side;
-use crate::stamp::Stamp;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -171,7 +171,7 @@ impl Table {
     pub(super) fn remove_few(
         &mut self,
         context: Context<'_>,
-        upto: Stamp,
+        which: &Hidden,
         origins: &Origins,
     ) -> bool {
         /// At most one in this many elements may be affected.
@@ -180,7 +180,7 @@ impl Table {
         self.visit(&mut |row| {
             let mut cell = row.cell();
             let before = (cell.dots.len(), cell.counts.len());
-            cell.remove(context, upto);
+            cell.remove(context, which);
             if before != (cell.dots.len(), cell.counts.len()) {
                 names.push(row.name.to_vec());
             }
@@ -190,7 +190,7 @@ impl Table {
             return false;
         }
         for name in &names {
-            self.change(name, origins, |cell| cell.remove(context, upto));
+            self.change(name, origins, |cell| cell.remove(context, which));
         }
         true
     }

@@ -4,11 +4,12 @@ use super::{CounterCounts, Stored, Table};
 use crate::cell::Cell;
 use crate::collection::leaf::{Content, LeafRow};
 use crate::collection::rows::Rows;
+use crate::hidden::NOTHING;
 use crate::origin::Origins;
 
 /// Returns the visible value of an element, ignoring expiry.
 pub(crate) fn shown_value<'a>(row: &LeafRow<'a>) -> Option<&'a [u8]> {
-    let is_shown = matches!(row.content, Content::Plain(_)) || row.cell().is_visible(0);
+    let is_shown = matches!(row.content, Content::Plain(_)) || row.cell().is_visible(&NOTHING);
     is_shown.then_some(row.value)
 }
 

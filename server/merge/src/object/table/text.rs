@@ -5,10 +5,10 @@ use super::overlay::{Overlay, Text};
 use crate::cell::written::Written;
 use crate::context::Context;
 use crate::effect::Kind;
+use crate::hidden::{EVERYTHING, Hidden, NOTHING};
 use crate::origin::Origins;
 use crate::patch::{Patch, Place};
 use crate::rivals::Rivals;
-use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -26,9 +26,9 @@ impl Table {
             && (self.shown.len() > 1 || self.shown.at(0).is_some_and(|(name, _)| !name.is_empty()))
     }
 
-    /// Returns the string that results from the value and patches stamped after `hide`.
-    pub(crate) fn text(&self, hide: Stamp, origins: &Origins) -> Option<Cow<'_, [u8]>> {
-        if let Some(text) = self.text.get().filter(|_| hide == 0) {
+    /// Returns the string that results from the visible value and patches.
+    pub(crate) fn text(&self, hide: &Hidden, origins: &Origins) -> Option<Cow<'_, [u8]>> {
+        if let Some(text) = self.text.get().filter(|_| hide.is_nothing()) {
             return Some(Cow::Borrowed(&text.bytes));
         }
         if !self.is_visible(hide) {
@@ -46,8 +46,8 @@ impl Table {
                 patch.apply(&mut text);
             }
         }
-        // Do not cache the result if elements have expired or could not be read.
-        if count < self.shown.len() {
+        // The cached text has all writes, so none may be hidden or unreadable.
+        if count < self.shown.len() || !hide.is_nothing() {
             return Some(Cow::Owned(text));
         }
         let built = Text {
@@ -157,10 +157,10 @@ impl Table {
             return rivals;
         }
         if self.is_patched() {
-            self.remove_all(context, NEVER, origins);
+            self.remove_all(context, &EVERYTHING, origins);
         }
         let rivals = self.put(&[], context, written, value, origins);
-        if self.shown.len() > OVERLAID_MIN && self.text(0, origins).is_some() {
+        if self.shown.len() > OVERLAID_MIN && self.text(&NOTHING, origins).is_some() {
             self.build_overlay();
         }
         rivals

@@ -73,6 +73,8 @@ pub(crate) struct OwnedEffect {
     kind: Kind,
     element: Vec<u8>,
     value: Vec<u8>,
+    /// The value of the type or the TTL, if it names generations.
+    head: Vec<u8>,
     number: u64,
     sum: Number,
     watermarks: Vec<u8>,
@@ -86,6 +88,7 @@ impl OwnedEffect {
             kind: Kind::String,
             element: Vec::new(),
             value: Vec::new(),
+            head: Vec::new(),
             number: NEVER,
             sum: Number::Int(0),
             watermarks: Vec::new(),
@@ -126,6 +129,45 @@ impl OwnedEffect {
         Self {
             kind: Kind::Hash,
             ..Self::born(key)
+        }
+    }
+
+    /// Returns a write to a counter or a small hash, or one of its type, TTL or absence that names generations.
+    pub(crate) fn named(random: &mut Random, is_hash: bool) -> Self {
+        let mut generation = || random.pick(&[5u64, 5, 5, 12, 30]).to_le_bytes();
+        let (one, other) = (generation(), generation());
+        let deadline = random.pick(&[30, 50, 150, NEVER]);
+        let kind = if is_hash { Kind::Hash } else { Kind::String };
+        let (op, value) = match random.below(10) {
+            // The roles of a creation by parts and of a replacement.
+            0 | 1 => (4, [&one[..], &[random.pick(&[1, 1, 2])]].concat()),
+            // A creation by parts that has observed a deadline, this long after the time of its write.
+            2 => (4, [&one[..], &[17, 30], &20u64.to_le_bytes()].concat()),
+            3 | 4 => (
+                5,
+                [
+                    deadline.to_le_bytes(),
+                    [0; 8],
+                    one.min(other),
+                    one.max(other),
+                ]
+                .concat(),
+            ),
+            5 if random.chance(0.4) => (10, [&one[..], &[3]].concat()),
+            6 if random.chance(0.4) => (random.pick(&[1, 11]), Vec::new()),
+            _ if is_hash => return Self::field(b"key", random.pick(&[b"a", b"b"]), b"1"),
+            _ => {
+                return Self::add(
+                    b"key",
+                    random.pick(&[0, 1]),
+                    Number::Int(random.between(-9, 300)),
+                );
+            }
+        };
+        Self {
+            kind,
+            head: value,
+            ..Self::plain(op, b"key")
         }
     }
 
@@ -184,9 +226,10 @@ impl OwnedEffect {
         if random.chance(0.2) {
             return out;
         }
+        let expired = tandem_merge::Hidden::up_to(self.number);
         let scope = match self.op {
             0 | 1 | 9 => Observed::All,
-            2 => Observed::UpTo(self.number),
+            2 => Observed::Hidden(&expired),
             3 => Observed::OtherThan(self.kind),
             _ => Observed::Element(self.kind, &self.element),
         };
@@ -232,6 +275,7 @@ impl OwnedEffect {
             kind,
             element,
             value,
+            head,
             number,
             sum,
             watermarks,
@@ -257,13 +301,13 @@ impl OwnedEffect {
             4 => Effect::Put {
                 key,
                 cell: CellId::Type(kind),
-                value: &[],
+                value: head,
                 watermarks: none,
             },
             5 => Effect::Put {
                 key,
                 cell: CellId::Ttl,
-                value: &end,
+                value: if head.is_empty() { &end } else { head },
                 watermarks: none,
             },
             6 => Effect::Put {
@@ -288,10 +332,22 @@ impl OwnedEffect {
                     sum,
                 }
             }
+            10 => Effect::Put {
+                key,
+                cell: CellId::Absence,
+                value: head,
+                watermarks: none,
+            },
+            11 => Effect::Remove {
+                key,
+                cell: CellId::Absence,
+                watermarks: none,
+            },
             _ => Effect::SetString {
                 key,
                 value,
                 deadline,
+                generation: 0,
                 watermarks,
             },
         })

@@ -81,6 +81,7 @@ pub(crate) fn entry(record: &Record, held: Held, runs: &mut Runs) -> Entry {
             part: match cell {
                 CellId::Type(kind) => Part::Type(kind),
                 CellId::Ttl => Part::Ttl,
+                CellId::Absence => unreachable!("this world names no generations"),
                 CellId::Element(kind, element) => Part::Element(kind, element.to_vec()),
             },
         };
@@ -104,6 +105,7 @@ pub(crate) fn entry(record: &Record, held: Held, runs: &mut Runs) -> Entry {
             }
             Effect::Remove { key, cell: id, .. } => acts.push(Act::Remove(cell(key, id))),
             Effect::Copy { .. } => unreachable!("this world has no large collections"),
+            Effect::Discard { .. } => unreachable!("this world names no generations"),
             Effect::Cut { .. } => unreachable!("this world has no lists"),
             Effect::Add {
                 key,

@@ -57,7 +57,7 @@ impl Command {
             Self::Set(key, value, ttl) => {
                 draft.set(key, value, ttl.map_or(NEVER, |ttl| now + ttl));
             }
-            Self::Replace(key, value) => draft.replace(key, value),
+            Self::Replace(key, value) => draft.set_keeping_ttl(key, value),
             Self::Add(kind, key, element, delta) => {
                 let _refused = draft.add(key, *kind, element, *delta).is_err();
             }

@@ -1,5 +1,6 @@
 //! One pass over the expired keys of a database.
 
+mod absences;
 mod fields;
 
 use super::absence::Absence;
@@ -12,11 +13,21 @@ use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
 use tandem_merge::overruled::mark_as_sweep;
 use tandem_merge::stamp::ms_of;
-use tandem_merge::{EffectWriter, Object, Objects, Origin, Stamp};
+use tandem_merge::{
+    Author, Concurrency, EffectWriter, Object, Objects, Origin, OriginIndex, Stamp,
+};
 use tandem_proto::{ServerId, StoredDatabase};
 use tandem_store::database::{Commit, Ended, Found, Garbage};
 use tandem_store::hash::{STRIPES, hash_key};
-use tandem_store::{Access, Database, Lsn, StoreError};
+use tandem_store::{Access, Database, LockedView, Lsn, StoreError};
+
+/// A key to remove.
+#[derive(Clone, Copy)]
+struct Due<'k> {
+    key: &'k [u8],
+    /// Whether a master that has not confirmed its expiry may have replaced it.
+    has_rivals: bool,
+}
 
 /// Number of keys that one record removes.
 const BATCH_KEYS: usize = 64;
@@ -82,6 +93,7 @@ pub(super) struct ExpiryPass<'a> {
     /// Position of the log at which the volume has no room for more removals.
     pub(super) log_end: Lsn,
     pub(super) is_writer: bool,
+    pub(super) concurrency: Concurrency,
     /// Whether this writer knows of a newer primary in its group.
     pub(super) is_replaced: bool,
     pub(super) silence: ReplicaSilence,
@@ -159,13 +171,14 @@ impl ExpiryPass<'_> {
         let done = self.remove_found(found, swept);
         if done.is_err() {
             let left = found.hollow.iter().chain(&found.dead).chain(&found.fields);
+            let left = left.chain(found.unsettled.iter().map(|it| &it.key));
             self.database.keep(left.map(Vec::as_slice));
         }
         done
     }
 
     fn remove_found(&self, found: &Found, swept: &mut SweepResult) -> Result<(), StoreError> {
-        let mut keys: Vec<&[u8]> = Vec::new();
+        let mut keys: Vec<Due<'_>> = Vec::new();
         let mut unread = Vec::new();
         // A key that fails does not hold up the others.
         let mut result = Ok(());
@@ -177,15 +190,17 @@ impl ExpiryPass<'_> {
                 let sweep = self.sweep_of(&commit);
                 let of_present = self.sweep_of_present(&commit);
                 for (ended, created) in found.ended.iter().zip(creations) {
-                    let sweep = match &of_present {
-                        Some((absence, sweep)) if absence.has_missed(created, ended.end) => sweep,
-                        _ => &sweep,
-                    };
+                    let present = (of_present.as_ref())
+                        .filter(|(absence, _)| absence.has_missed(created, ended.end));
+                    let sweep = present.map_or(&sweep, |(_, sweep)| sweep);
+                    let has_rivals = self.concurrency == Concurrency::Always
+                        && (ended.is_only_here || present.is_some());
                     if self.may_remove(&commit, sweep, ended, swept) && !self.is_passive {
-                        if ended.is_unread {
+                        if ended.is_unread && !has_rivals {
                             unread.push(ended);
                         } else {
-                            keys.push(&ended.key);
+                            let key = &ended.key;
+                            keys.push(Due { key, has_rivals });
                         }
                     } else if self.passed_ms(ended.end) > AWAY_MS {
                         stays.push(&ended.key);
@@ -197,7 +212,8 @@ impl ExpiryPass<'_> {
             }
         }
         if self.is_writer && !self.is_passive {
-            keys.extend(found.hollow.iter().map(Vec::as_slice));
+            let has_rivals = false;
+            keys.extend(found.hollow.iter().map(|key| Due { key, has_rivals }));
         } else {
             self.database.keep(found.hollow.iter().map(Vec::as_slice));
         }
@@ -214,6 +230,7 @@ impl ExpiryPass<'_> {
         for ended in unread {
             result = result.and(self.remove_unread(ended, swept));
         }
+        result = result.and(self.settle(&found.unsettled, swept));
         for key in &found.dead {
             result = result.and(self.drop_dead(key, swept));
         }
@@ -221,13 +238,13 @@ impl ExpiryPass<'_> {
     }
 
     /// Removes keys with one record if possible, and otherwise one by one.
-    fn remove_batch(&self, keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
+    fn remove_batch(&self, keys: &[Due<'_>], swept: &mut SweepResult) -> Result<(), StoreError> {
         match self.remove(keys, swept) {
             Err(StoreError::TooLarge { .. }) => self.remove_in_parts(keys, swept),
             Err(StoreError::Tree(_)) if keys.len() > 1 => {
                 let mut result = Ok(());
                 for key in keys {
-                    result = result.and(self.remove_batch(&[key], swept));
+                    result = result.and(self.remove_batch(&[*key], swept));
                 }
                 result
             }
@@ -334,26 +351,27 @@ impl ExpiryPass<'_> {
     }
 
     /// Removes keys whose counters do not fit in one record: first the counters, then each key.
-    fn remove_in_parts(&self, keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
-        for key in keys {
+    fn remove_in_parts(&self, keys: &[Due<'_>], swept: &mut SweepResult) -> Result<(), StoreError> {
+        for due @ Due { key, .. } in keys {
             let shed = {
                 let mut locked = self.database.lock_one(key, self.now)?;
                 let hidden = locked.read(|view| {
                     view.object(key)
-                        .map_or(0, |object| object.hidden_upto(view.now()))
+                        .map_or(0, |object| object.hidden(view.now()).least())
                 })?;
                 locked.remove_in_batches([(*key, hidden)])?
             };
             swept.wrote |= shed.is_some();
-            self.remove(&[key], swept)?;
+            self.remove(&[*due], swept)?;
         }
         Ok(())
     }
 
     /// Removes those keys that are still expired or empty, with one record unless they are large.
-    fn remove(&self, mut keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
+    fn remove(&self, mut keys: &[Due<'_>], swept: &mut SweepResult) -> Result<(), StoreError> {
         while !keys.is_empty() {
-            let (locked, count) = self.database.lock_first(keys, self.now)?;
+            let names: Vec<&[u8]> = keys.iter().map(|it| it.key).collect();
+            let (locked, count) = self.database.lock_first(&names, self.now)?;
             self.remove_locked(locked, &keys[..count], swept)?;
             keys = &keys[count..];
         }
@@ -363,27 +381,31 @@ impl ExpiryPass<'_> {
     fn remove_locked(
         &self,
         mut locked: tandem_store::Locked<'_>,
-        keys: &[&[u8]],
+        keys: &[Due<'_>],
         swept: &mut SweepResult,
     ) -> Result<(), StoreError> {
         let now = locked.now();
         let mut effects = EffectWriter::default();
         let mut expired = Vec::new();
         locked.read(|view| {
-            for key in keys {
+            for Due { key, has_rivals } in keys {
                 let Some(object) = view.object(key).filter(|object| !object.is_void()) else {
                     continue;
                 };
-                let is_past = object.hidden_upto(now) > 0;
+                let is_past = object.hidden(now).has_expired();
                 if is_past && object.has_content() && self.awaits_replica_for(object) {
                     swept.awaits_replicas = true;
                     continue;
                 }
-                if is_past || !object.holds_content() {
+                if is_past || !(object.holds_content() || object.has_absence()) {
                     if is_past && object.has_content() {
                         expired.push(*key);
                     }
-                    direct::sweep(object, now, view.origins(), &mut effects);
+                    let author = self.author(object, locked.own(), view);
+                    direct::sweep(author, &mut effects);
+                    if *has_rivals {
+                        direct::outlast_rivals(author, &mut effects);
+                    }
                     if !is_past {
                         mark_as_sweep(key, &mut effects);
                     }
@@ -394,6 +416,22 @@ impl ExpiryPass<'_> {
             self.report_expired(&expired, swept);
         }
         Ok(())
+    }
+
+    fn author<'v>(
+        &self,
+        object: &'v Object,
+        own: Option<OriginIndex>,
+        view: &'v LockedView<'_, '_>,
+    ) -> Author<'v> {
+        Author {
+            object: Some(object),
+            now: view.now(),
+            clock: view.now(),
+            concurrency: self.concurrency,
+            own,
+            origins: view.origins(),
+        }
     }
 
     fn awaits_replica_for(&self, expired: &Object) -> bool {
@@ -458,6 +496,7 @@ mod tests {
                 dirty_bytes_max: 0,
                 log_end: Lsn::MAX,
                 is_writer: true,
+                concurrency: Concurrency::Always,
                 is_replaced,
                 silence: ReplicaSilence {
                     longest_ms,

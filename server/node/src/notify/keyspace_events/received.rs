@@ -6,8 +6,10 @@ use std::collections::HashSet;
 use tandem_config::EventClasses;
 use tandem_execute::{Change, event_of};
 use tandem_link::PreviousKinds;
-use tandem_merge::{CellId, Deadline, Effect, EffectReader, End, Kind, NEVER, RecordHeader, Stamp};
-use tandem_proto::StoredDatabase;
+use tandem_merge::{
+    CellId, Deadline, Effect, EffectReader, End, Kind, NEVER, Object, Objects as _, RecordHeader,
+    Stamp,
+};
 use tandem_store::Database;
 
 /// Returns the effects of a record. An invalid record has none; the error is reported elsewhere.
@@ -39,7 +41,7 @@ pub(super) fn previous_kinds(database: &Database, record: &[u8], now: Stamp) -> 
 
 /// Returns the events of a record.
 pub(super) fn events<'r>(
-    database: StoredDatabase,
+    database: &Database,
     record: &'r [u8],
     previous: &PreviousKinds,
     classes: EventClasses,
@@ -49,7 +51,13 @@ pub(super) fn events<'r>(
         let Some(key) = effects[0].key() else {
             continue;
         };
-        let on_key = |event| KeyEvent::new(database, event, key);
+        let on_key = |event| KeyEvent::new(database.number, event, key);
+        let removes = effects.iter().any(is_absence);
+        if (removes || effects.iter().any(is_replacement)) && has_lost(database, key) {
+            // A removal has no other effect if its writer lacked the key.
+            events.extend(removes.then(|| on_key(Event::DEL)));
+            continue;
+        }
         if let Some(before) = previous.get(key) {
             events.extend(transition(*before, effects).iter().copied().map(on_key));
         }
@@ -69,6 +77,36 @@ pub(super) fn events<'r>(
         events.append(&mut own);
     }
     events
+}
+
+fn is_absence(effect: &Effect<'_>) -> bool {
+    matches!(
+        effect,
+        Effect::Put {
+            cell: CellId::Absence,
+            ..
+        }
+    )
+}
+
+fn is_replacement(effect: &Effect<'_>) -> bool {
+    match effect {
+        Effect::SetString { generation, .. } => *generation != 0,
+        Effect::Put {
+            cell: CellId::Type(_),
+            value,
+            ..
+        } => !value.is_empty(),
+        _ => false,
+    }
+}
+
+/// Whether all that a key holds has lost against a removal.
+fn has_lost(database: &Database, key: &[u8]) -> bool {
+    let has_lost = |it: &Object| it.has_absence() && it.holds_content() && !it.shows_any(0);
+    let locked = database.lock_one(key, 0);
+    let read = locked.and_then(|it| it.read(|view| view.object(key).is_some_and(has_lost)));
+    read.unwrap_or(false)
 }
 
 /// Adds each changed field of a hash to its event. `events` begins with the main event of the key, and gets further
@@ -201,6 +239,7 @@ fn event(effect: &Effect<'_>) -> Option<Event> {
         Effect::Cut { .. } => (Kind::List, "lrem"),
         Effect::Add { kind, element, .. } => (*kind, event_of(*kind, element, Change::Add)?),
         Effect::Flush { .. }
+        | Effect::Discard { .. }
         | Effect::Others { .. }
         | Effect::Put { .. }
         | Effect::Remove { .. } => {

@@ -10,7 +10,7 @@ use crate::resync::tests::world::{
 use crate::tree::Summary;
 use std::path::Path;
 use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Draft, EffectWriter, Kind, NEVER, Number, Stamp, direct};
+use tandem_merge::{Author, Draft, EffectWriter, Kind, NEVER, Number, Stamp, direct};
 
 const KEY: &[u8] = b"key-1";
 const VALUE: &[u8] = b"long enough for a stub";
@@ -23,8 +23,8 @@ fn replace(site: &mut Site, key: &[u8], value: &[u8], deadline: Stamp) -> bool {
     let mut locked = locked.unwrap();
     let is_unread = locked.is_unread();
     let set = locked.read(|view| {
-        let (object, origins) = (view.present(), view.origins());
-        direct::set_string(object, key, value, deadline, origins, &mut effects);
+        let author = Author::alone(view.present(), now, view.origins());
+        direct::set_string(author, key, value, deadline, &mut effects);
     });
     set.unwrap();
     locked.commit(&effects).unwrap();

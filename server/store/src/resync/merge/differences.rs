@@ -101,6 +101,7 @@ impl Finder {
             from: part.from,
             to: part.to,
         };
+        search.keep_renewed(&difference)?;
         search.in_parts(&difference, &mut self.conflicts)?;
         search.flush()
     }
@@ -120,6 +121,13 @@ struct Search<'a> {
 impl Search<'_> {
     fn flush(&mut self) -> Result<(), StoreError> {
         self.writer.take().map_or(Ok(()), &mut *self.sink)
+    }
+
+    fn keep_renewed(&self, difference: &Difference<'_>) -> Result<(), StoreError> {
+        let theirs = difference.theirs.as_ref();
+        theirs.map_or(Ok(()), |it| {
+            self.database.keep_renewed_from_state(it, &self.vv)
+        })
     }
 
     /// Compares local objects with those of the source up to the same hash. `theirs` has the next one, and the rest.
@@ -170,6 +178,9 @@ impl Search<'_> {
             to: None,
             theirs: theirs.transpose()?,
         };
+        if local.is_some() {
+            self.keep_renewed(&difference)?;
+        }
         let mine = match local.map(|it| it.state) {
             None => None,
             Some(Some(state)) => Some(Object::decode(key, state, &Some)?),

@@ -58,6 +58,8 @@ pub(in crate::resync) struct Merge {
     fork: Fork,
     /// The first entry. It waits until it is known whether replicas take part.
     begin: Option<Vec<u8>>,
+    /// The records that the source had at the beginning.
+    seen: VersionVector,
     /// The record that completes the scan on the replicas.
     end_of_scan: Option<Dot>,
     /// Whether replicas are left out only because this instance had no origin for the steps, as during a promotion.
@@ -86,6 +88,7 @@ impl Merge {
                 announced: 0,
             },
             begin: Some(encode_begin(&held, theirs)),
+            seen: theirs.vv.clone(),
             end_of_scan: None,
             lacks_origin: false,
             reported: None,
@@ -176,6 +179,7 @@ impl Merge {
         {
             return Ok(());
         }
+        (self.outbox.database).keep_renewed_from_record(effects, &self.seen)?;
         self.outbox.put(&encode_record(header, effects))
     }
 

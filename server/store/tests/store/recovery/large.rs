@@ -16,6 +16,7 @@ fn set_of(bytes: usize) -> EffectWriter {
             key: b"big",
             value: &value,
             deadline: NEVER,
+            generation: 0,
             watermarks: Watermarks::default(),
         });
         match effects.bytes().len().checked_sub(bytes) {
