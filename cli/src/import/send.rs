@@ -26,28 +26,45 @@ pub(crate) async fn send(
     let (is_sharded, doubts) = (target.is_sharded(), target.doubts());
     let reading = tokio::task::spawn_blocking(move || {
         let mut batch = Request::default();
-        let mut add = |words: &[&[u8]]| {
-            match lookup(words[0])
-                .and_then(|spec| spec.keys_in(words).next())
-                .map(slot_of)
-            {
-                Some(slot) if wanted(slot) => batch.push_for(Some(slot), words),
-                None if !(is_sharded && words[0] == b"SELECT") => {
-                    for slot in &masters {
-                        batch.push_for(Some(*slot), words);
+        // The slot of the open transaction, and its offset in the batch.
+        let mut open: Option<(u16, usize)> = None;
+        let keys = snapshot.steps(&mut |step| {
+            if matches!(step, Step::Write(key, _) | Step::End(key) if present.has(key)) {
+                return Ok(());
+            }
+            step.command(&mut |words| {
+                let key = lookup(words[0]).and_then(|spec| spec.keys_in(words).next());
+                match key.map(slot_of) {
+                    Some(slot) if wanted(slot) => {
+                        // Only a transaction replaces a key as a whole, and so wins or loses against another master.
+                        if words[0] == b"DEL" && open.is_none() {
+                            open = Some((slot, batch.bytes.len()));
+                            batch.push_for(Some(slot), &[b"MULTI"]);
+                        }
+                        batch.push_for(Some(slot), words);
                     }
+                    None if !(is_sharded && words[0] == b"SELECT") => {
+                        for slot in &masters {
+                            batch.push_for(Some(*slot), words);
+                        }
+                    }
+                    _ => {}
                 }
-                _ => {}
+                Ok(())
+            })?;
+            let is_due = |(_, start): &mut (u16, usize)| {
+                matches!(step, Step::End(_)) || batch.bytes.len() - *start >= BATCH_BYTES
+            };
+            if let Some((slot, _)) = open.take_if(is_due) {
+                batch.push_for(Some(slot), &[b"EXEC"]);
             }
             // If `SELECT` fails, the following commands would run in another database.
-            if batch.bytes.len() >= BATCH_BYTES || words[0] == b"SELECT" {
+            if open.is_none()
+                && (batch.bytes.len() >= BATCH_BYTES || matches!(step, Step::Select(_)))
+            {
                 sender.blocking_send(std::mem::take(&mut batch))?;
             }
-            anyhow::Ok(())
-        };
-        let keys = snapshot.steps(&mut |step| match step {
-            Step::Write(key, _) | Step::End(key) if present.has(key) => Ok(()),
-            step => step.command(&mut add),
+            Ok(())
         })?;
         sender.blocking_send(batch)?;
         anyhow::Ok(keys)

@@ -3,11 +3,11 @@
 use std::fs;
 
 use anyhow::{Result, ensure};
-use tandem_e2e::story::{Server, Story};
+use tandem_e2e::story::{Server, Story, wait_until_equal};
 
 use super::{CAUGHT_UP, Copying, compare, fill, run_all};
 use crate::duplication::site::ask;
-use crate::stage::{fails, succeeds};
+use crate::stage::{EQUAL_TIMEOUT, Pair, fails, succeeds};
 
 const LIBRARY: &str = "#!lua name=shop\nredis.register_function('f', function() return 1 end)";
 
@@ -76,6 +76,25 @@ fn fill_all(server: &Server) -> Result<()> {
             "COPY small small DB 3",
         ],
     )
+}
+
+#[test]
+fn imports_at_two_masters_replace_a_list_once() -> Result<()> {
+    let _story = Story::begin();
+    let (source, pair) = (Server::start(&[])?, Pair::start(&[])?);
+    let file = source.directory().join("dump.rdb");
+    run_all(source.instance(), &["RPUSH menu tea coffee"])?;
+    succeeds(source.instance(), &format!("export {}", file.display()))?;
+    pair.cut();
+    for master in pair.instances() {
+        succeeds(master, &format!("import {}", file.display()))?;
+    }
+    pair.heal();
+    wait_until_equal(&pair.instances(), EQUAL_TIMEOUT)?;
+    for master in pair.instances() {
+        ensure!(ask::<Vec<String>>(master, "LRANGE menu 0 -1")? == ["tea", "coffee"]);
+    }
+    Ok(())
 }
 
 #[test]
