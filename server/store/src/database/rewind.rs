@@ -9,7 +9,7 @@
 //! The log is not truncated. As after a full resync, a new manifest starts at its head, and nothing before that is sent
 //! again. After a crash before that manifest, recovery returns to the old state.
 
-use super::open::Replay;
+use super::replay::Replay;
 use super::{Database, Repair};
 use crate::background::free;
 use crate::cells::Cells;

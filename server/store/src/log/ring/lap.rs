@@ -28,6 +28,8 @@ const PAGE_BYTES: usize = 4 << 10;
 const STEP_BYTES: (u64, u64) = (64 << 10, 256 << 10);
 /// Largest size of a file, unless a joint write needs more.
 const FILE_BYTES_MAX: u64 = 16 << 20;
+/// Size up to which a file stays as large as joint writes have made it.
+const FORCED_BYTES_MAX: u64 = 1 << 20;
 /// Fraction of the volume that a file takes at most.
 const VOLUME_PART: u64 = 256;
 /// Free space that a file leaves when it grows, as a multiple of its largest size.
@@ -155,7 +157,7 @@ impl Lap {
         };
         let end = self.offset + entry.len() as u64;
         let is_forced = matches!(room, Room::Exact) && end > self.file_bytes;
-        self.is_oversized |= is_forced && end > 4 * STEP_BYTES.1;
+        self.is_oversized |= is_forced && end > FORCED_BYTES_MAX;
         file.append(self.offset, entry)?;
         timing.measure(|| file.sync())?;
         self.file_bytes = self.file_bytes.max(end);
