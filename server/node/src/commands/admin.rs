@@ -258,6 +258,7 @@ fn debug(
             let locked = database(server, number)?.lock_one(key, context.turn.now)?;
             locked.read(|view| {
                 let held = tandem_merge::Objects::object(view, key);
+                let held = held.filter(|it| it.holds_content() || !it.has_absence());
                 match held.filter(|object| !object.is_void()) {
                     Some(object) => reply.simple(&format!(
                         "bytes:{} deadline:{} contributions:{}",
