@@ -32,6 +32,8 @@ fn a_write_above_the_limit_is_refused_entirely_and_the_link_survives() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
     client.ok(&["SET", "old", "1"]);
+    // The first write to a database follows the mark of the level.
+    client.expect(&[("COPY old old DB 1", "1")]);
     let before = offset(&mut client);
     refused(&client.call(&[b"SET".to_vec(), b"old".to_vec(), megabytes(70)]));
     let half = megabytes(35);
@@ -47,7 +49,7 @@ fn a_write_above_the_limit_is_refused_entirely_and_the_link_survives() {
     }
     refused(&client.call(&["EXEC"]));
     client.ok(&["SELECT", "1"]);
-    assert_eq!(client.integer(&["DBSIZE"]), 0);
+    assert_eq!(client.line("KEYS *"), "[old]");
     client.ok(&["SELECT", "0"]);
     assert_eq!(client.integer(&["EXISTS", "new", "small"]), 0);
     assert_eq!(client.call(&["GET", "old"]), bulk("1"));

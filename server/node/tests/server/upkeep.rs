@@ -13,7 +13,7 @@ fn keyspace(site: &Site) -> Option<String> {
     site.client().info("keyspace", "db0")
 }
 
-/// Whether no state at all remains of a key.
+/// Whether no state remains of a key, except for an absence.
 fn is_forgotten(site: &Site, key: &str) -> bool {
     site.client().call(&["DEBUG", "OBJECT", key]).as_error() == Some("ERR no such key")
 }
