@@ -35,7 +35,7 @@ pub struct EffectReader<'a> {
 }
 
 impl<'a> EffectReader<'a> {
-    /// Creates a reader for the output of an [`EffectWriter`].
+    /// Creates a reader for the output of an [`EffectWriter`](super::EffectWriter).
     pub fn new(effects: &'a [u8]) -> Self {
         Self {
             reader: Reader::new(effects),
