@@ -15,6 +15,7 @@ type Job<'j> = &'j (dyn Fn() + Sync);
 
 /// A caller and its helpers, which are started on demand.
 pub struct Crew {
+    name: &'static str,
     threads: usize,
     board: Arc<Board>,
 }
@@ -48,9 +49,10 @@ impl std::fmt::Debug for Crew {
 }
 
 impl Crew {
-    /// Creates a crew of this many threads, including the caller.
-    pub fn new(threads: usize) -> Self {
+    /// Creates a crew of this many threads, including the caller. The others get the name.
+    pub fn new(name: &'static str, threads: usize) -> Self {
         Self {
+            name,
             threads: threads.max(1),
             board: Arc::default(),
         }
@@ -74,6 +76,20 @@ impl Crew {
                 work(item);
             }
         });
+    }
+
+    /// Like [`for_each`](Self::for_each), with as many threads as items. Returns the results in any order.
+    pub(crate) fn map<T: Sync, R: Send>(
+        &self,
+        items: &[T],
+        work: impl Fn(&T) -> R + Sync,
+    ) -> Vec<R> {
+        let results = Mutex::<Vec<R>>::new(Vec::with_capacity(items.len()));
+        self.for_each(items.len(), items.iter(), |item| {
+            let result = work(item);
+            results.lock().push(result);
+        });
+        std::mem::take(&mut *results.lock())
     }
 
     /// Runs `job` on this thread, and at the same time on at most `helpers` others.
@@ -114,7 +130,7 @@ impl Crew {
 
     fn start_helper(&self) -> std::io::Result<()> {
         let board = Arc::clone(&self.board);
-        let thread = std::thread::Builder::new().name("tandem-apply".to_owned());
+        let thread = std::thread::Builder::new().name(self.name.to_owned());
         thread.spawn(move || board.help()).map(drop)
     }
 }

@@ -3,13 +3,13 @@
 //! The simulator implements [`Disk`] with torn writes and crashes. Nothing else in the server opens, renames or removes
 //! data files.
 
+use crate::crew::Crew;
 use crate::optional_calls::OptionalCall;
-use crate::parallel::in_parallel;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt, fchown};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::SystemTime;
 
 /// Bytes after which a growing file is synced. A much larger sync delays commands by tens of milliseconds.
@@ -189,8 +189,8 @@ fn write_together(paths: &[PathBuf], bytes: &[u8]) -> io::Result<()> {
     }
     let directory = paths.first().and_then(|it| it.parent());
     files.extend(directory.map(File::open).transpose()?);
-    let outcomes = in_parallel(files.len(), &files, File::sync_all);
-    outcomes.into_iter().collect()
+    static CREW: LazyLock<Crew> = LazyLock::new(|| Crew::new("tandem-sync", 3));
+    CREW.map(&files, File::sync_all).into_iter().collect()
 }
 
 /// Writes a temporary file and renames it to `path`. The file has mode 0600 unless `prepare` changes that.

@@ -33,7 +33,6 @@ pub mod mark;
 pub mod numbering;
 mod observer;
 pub mod optional_calls;
-mod parallel;
 mod passes;
 mod place;
 mod prefetch;

@@ -3,6 +3,7 @@
 mod syncing;
 
 use crate::conflicts::ConflictJournal;
+use crate::crew::Crew;
 use crate::database::{Database, OpenReport, Options, Receipt, is_blank};
 use crate::disk::{Disk, Space};
 use crate::error::StoreError;
@@ -12,7 +13,6 @@ use crate::lsn::Lsn;
 use crate::mark::Mark;
 use crate::numbering::Numberings;
 use crate::observer::Observer;
-use crate::parallel::in_parallel;
 use crate::place::Place;
 use crate::tree::Engine;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,6 +39,8 @@ pub struct Store {
     pub engine: Engine,
     /// The copy of the logs' ends that makes them durable.
     pub ring: Arc<Ring>,
+    /// Syncs several logs at the same time, because a device serves many as fast as one.
+    crew: Crew,
     options: Options,
     databases: Vec<OnceLock<Arc<Database>>>,
     system: OnceLock<Arc<Database>>,
@@ -81,6 +83,7 @@ impl Store {
         let mut store = Self {
             root: root.to_path_buf(),
             ring: Arc::new(Ring::new(&disk, root, options.sync_threads)),
+            crew: Crew::new("tandem-sync", options.sync_threads),
             disk,
             engine,
             options,
@@ -138,7 +141,7 @@ impl Store {
     fn restore(&self, leftovers: &Leftovers) -> std::io::Result<BTreeMap<StoredDatabase, Lsn>> {
         let pieces = leftovers.pieces()?;
         let logs: Vec<_> = pieces.chunk_by(|a, b| a.database == b.database).collect();
-        let ends = in_parallel(self.options.sync_threads, &logs, |pieces| {
+        let ends = self.crew.map(&logs, |pieces| {
             let number = pieces[0].database;
             Database::restore(&*self.disk, &self.directory(number), pieces).map(|end| (number, end))
         });

@@ -337,7 +337,7 @@ fn begin(
         shared: Arc::clone(shared),
         upstream: Arc::clone(upstream),
         adoption,
-        crew: (threads > 1).then(|| Crew::new(threads)),
+        crew: (threads > 1).then(|| Crew::new("tandem-apply", threads)),
         has_begun_resync: false.into(),
         has_resynced: false.into(),
         conflicts_offered: Arc::default(),

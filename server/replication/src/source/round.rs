@@ -7,13 +7,19 @@ use crate::state::shared::Shared;
 use crate::state::voter_links::{Channel, Loan};
 use crate::transport::line::Arrival;
 use crate::transport::wire::WireError;
+use std::time::{Duration, Instant};
 use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_link::Message;
-use tandem_link::source::Backlog;
+use tandem_link::source::{Backlog, FeedError, SourceSession};
+use tandem_store::Store;
 use tokio::task::block_in_place;
 
 /// Size of the output at which a round takes no further batches.
 const ROUND_BYTES_MAX: usize = 1 << 20;
+/// Size of the output at which a round reads no further files.
+const READ_BYTES_MIN: usize = 16 << 10;
+/// Time after which it does the same.
+const READ_TIME_MAX: Duration = Duration::from_millis(5);
 
 /// The user of a channel, which decides what a round may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +74,7 @@ pub(crate) fn send(
             backlog = session.step_in_memory(store, time, out)?;
         }
         if backlog == Backlog::OnDisk && user == User::Owner {
-            block_in_place(|| session.step(store, time, out))?;
+            block_in_place(|| read_files(session, store, out))?;
             time = now();
             if !session.is_ready(store) {
                 backlog = Backlog::Empty;
@@ -98,6 +104,21 @@ pub(crate) fn send(
     })?;
     sent.is_flushed = channel.line.flush()?;
     Ok(sent)
+}
+
+/// Takes steps until they have been worth leaving the runtime. It starts a thread whenever the last one has not run yet,
+/// and each keeps memory. Steps are short if they skip the receiver's own records.
+fn read_files(
+    session: &mut SourceSession,
+    store: &Store,
+    out: &mut Vec<u8>,
+) -> Result<(), FeedError> {
+    let (begun, before) = (Instant::now(), out.len());
+    while session.step(store, now(), out)?
+        && out.len() < before + READ_BYTES_MIN
+        && begun.elapsed() < READ_TIME_MAX
+    {}
+    Ok(())
 }
 
 /// Like [`send`], on a lent channel.

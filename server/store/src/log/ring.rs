@@ -20,8 +20,8 @@ pub(crate) use leftovers::Leftovers;
 use super::joint::Joint;
 use super::timing::Timing;
 use super::writer::{Due, Log};
+use crate::crew::Crew;
 use crate::disk::Disk;
-use crate::parallel::in_parallel;
 use crossbeam_utils::atomic::AtomicCell;
 use lap::{HEAD_BYTES, Lap, Room};
 use std::io;
@@ -76,7 +76,7 @@ pub struct Ring {
     laps: Mutex<Laps, order::Laps>,
     /// The number of the last joint write.
     joining: Mutex<u64, order::Joint>,
-    threads: usize,
+    crew: Crew,
     has_held: AtomicBool,
     wants_syncs: AtomicBool,
     has_failed: AtomicBool,
@@ -121,7 +121,7 @@ impl Ring {
             entry: AtomicCell::default(),
             laps: Mutex::new(Laps { current, previous }),
             joining: Mutex::default(),
-            threads,
+            crew: Crew::new("tandem-sync", threads),
             has_held: AtomicBool::new(false),
             wants_syncs: AtomicBool::new(false),
             has_failed: AtomicBool::new(false),
@@ -176,7 +176,7 @@ impl Ring {
 
         let jobs = (!copied.is_empty()).then_some(None).into_iter();
         let jobs: Vec<Option<&Member>> = jobs.chain(large.iter().map(Some)).collect();
-        in_parallel(self.threads, &jobs, |job| match job {
+        self.crew.map(&jobs, |job| match job {
             Some(member) => drop(member.log.sync()),
             None => self.copy_all(&copied),
         });
@@ -204,7 +204,7 @@ impl Ring {
 
     fn sync_each<'m>(&self, members: impl Iterator<Item = &'m Member>) {
         let members: Vec<_> = members.collect();
-        in_parallel(self.threads, &members, |it| drop(it.log.sync()));
+        self.crew.map(&members, |it| drop(it.log.sync()));
     }
 
     /// Copies logs into as many entries as they need. The held ones come first, and share the first entry.

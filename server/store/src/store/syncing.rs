@@ -4,7 +4,6 @@ use super::Store;
 use crate::database::Database;
 use crate::error::StoreError;
 use crate::log::LogError;
-use crate::parallel::in_parallel;
 use std::time::Instant;
 
 impl Store {
@@ -28,7 +27,7 @@ impl Store {
     pub fn sync_logs(&self, is_due: impl Fn(&Database) -> bool) -> bool {
         let due = self.all().filter(|it| is_due(it) && !it.is_synced());
         let due: Vec<_> = due.collect();
-        let synced = in_parallel(self.options.sync_threads, &due, |it| it.sync().is_ok());
+        let synced = self.crew.map(&due, |it| it.sync().is_ok());
         synced.contains(&true)
     }
 
@@ -40,7 +39,7 @@ impl Store {
     /// Ends a clean shutdown: [seals](Database::seal) all logs, and removes the ring. Returns the first failure.
     pub fn seal(&self) -> Result<(), StoreError> {
         let all: Vec<_> = self.all().collect();
-        let sealed = in_parallel(self.options.sync_threads, &all, |it| it.seal());
+        let sealed = self.crew.map(&all, |it| it.seal());
         let closed = self.ring.close().map_err(StoreError::io("remove the ring"));
         sealed.into_iter().chain([closed]).collect()
     }

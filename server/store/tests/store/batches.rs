@@ -41,7 +41,7 @@ fn random_records_give_the_same_log_data_and_conflicts_on_any_number_of_threads(
     for (seed, threads) in [(1, 2), (2, 3), (3, 8), (4, 16)] {
         let source = random_history(seed, 8).site;
         let records = source.records();
-        let crew = Crew::new(threads);
+        let crew = Crew::new("test", threads);
         let sites = [Site::new(), Site::new()];
         let [serial, parallel] = &sites;
         let mut random = fastrand::Rng::with_seed(seed);
@@ -74,7 +74,7 @@ fn random_records_give_the_same_log_data_and_conflicts_on_any_number_of_threads(
 fn checkpoints_during_batches_lose_no_record() {
     let source = random_history(5, 8).site;
     let replica = Site::new();
-    let crew = Crew::new(4);
+    let crew = Crew::new("test", 4);
     let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -97,7 +97,7 @@ fn a_reader_sees_a_prefix_of_the_log() {
     const COUNT: u64 = 2_000;
     let source = strings(COUNT).site;
     let replica = Site::new();
-    let crew = Crew::new(4);
+    let crew = Crew::new("test", 4);
     let keys: Vec<_> = (0..COUNT).step_by(50).map(key_name).collect();
     let begun = Barrier::new(2);
     let is_done = AtomicBool::new(false);
@@ -129,7 +129,7 @@ fn a_batch_ends_at_a_gap_or_an_invalid_record() {
     truncated[120].pop();
     for (records, has_gap) in [(with_gap, true), (truncated, false)] {
         let replica = Site::new();
-        let found = replica.receive(&source, &records, Some(&Crew::new(4)));
+        let found = replica.receive(&source, &records, Some(&Crew::new("test", 4)));
         let error = found.error.unwrap();
         let is_gap = matches!(error, StoreError::Refused(Refused::Gap { .. }));
         assert_eq!(is_gap, has_gap, "{error}");
@@ -147,7 +147,11 @@ fn in_runs_when_cold(writer: &mut Writer, act: impl FnOnce(&mut Writer)) -> usiz
     let before = writer.site.records().len();
     act(writer);
     let records = writer.site.records();
-    let found = replica.receive(&writer.site, &records[before..], Some(&Crew::new(4)));
+    let found = replica.receive(
+        &writer.site,
+        &records[before..],
+        Some(&Crew::new("test", 4)),
+    );
     assert!(found.error.is_none(), "{:?}", found.error);
     assert_eq!(replica.digests(), writer.site.digests());
     found.in_runs
@@ -208,14 +212,14 @@ fn blocked_clients_are_served_in_the_order_of_the_writes() {
     let replica = Site::new();
     replica.database.lock_all(0).wait(&awaited, 1, false);
     let records = writer.site.records();
-    let found = replica.receive(&writer.site, &records, Some(&Crew::new(4)));
+    let found = replica.receive(&writer.site, &records, Some(&Crew::new("test", 4)));
     assert_eq!(found.in_runs, keys.len());
     assert_eq!(replica.database.take_ready(), awaited);
 }
 
 #[test]
 fn a_crew_uses_all_its_threads_and_passes_on_a_panic() {
-    let crew = Crew::new(4);
+    let crew = Crew::new("test", 4);
     let together = Barrier::new(4);
     let mut threads = [None; 4];
     crew.for_each(100, threads.iter_mut(), |thread| {
