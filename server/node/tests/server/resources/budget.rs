@@ -177,7 +177,9 @@ fn a_database_with_one_key_takes_little_memory_and_one_descriptor() {
         }
         let each = account.peak() / (2 * DATABASES);
         assert!(each < 100 << 10, "{each} bytes for each");
-        let opened = descriptors() - before;
-        assert!(opened < 2 * DATABASES + 16, "{opened} descriptors");
+        // Each sync in progress has a directory open.
+        until("only the logs are open", || {
+            descriptors() < before + 2 * DATABASES + 16
+        });
     });
 }
