@@ -13,7 +13,7 @@
 //! on clocks.
 
 use std::sync::atomic::{AtomicBool, Ordering};
-use tandem_link::{Refusal, RefuseCode, Version};
+use tandem_link::{Refusal, RefuseCode, Version, has_left_previous};
 use tandem_lock::{Mutex, order};
 use tandem_merge::Stamp;
 use tandem_proto::status::LevelStatus;
@@ -21,7 +21,7 @@ use tandem_store::mark::Mark;
 use tandem_store::{Database, Store, StoreError};
 
 /// The level of a data set in which only this release runs.
-pub const CURRENT: u32 = 4;
+pub const CURRENT: u32 = tandem_link::LEVEL;
 /// Time for which the previous release is expected after its last sign. It covers a failover and new connections.
 const EXPECTED_MS: u64 = 30_000;
 const STEP_MS: u64 = 1_000;
@@ -102,7 +102,8 @@ impl Level {
 
     /// Whether any data or log that was read so far may have new records. If so, waiting is of no use, and ends.
     pub fn is_marked(&self, store: &Store) -> bool {
-        if !self.is_marked.load(Ordering::Relaxed) && store.opened().any(|it| has_mark(it)) {
+        if !self.is_marked.load(Ordering::Relaxed) && store.opened().any(|it| has_left_previous(it))
+        {
             let mut wait = self.wait.lock();
             *wait = None;
             self.is_marked.store(true, Ordering::Relaxed);
@@ -115,7 +116,7 @@ impl Level {
         if database.admits_generations() {
             return Ok(true);
         }
-        if !has_mark(database) {
+        if !has_left_previous(database) {
             if self.is_waiting() {
                 return Ok(false);
             }
@@ -135,10 +136,6 @@ impl Level {
             "the data set has records that the release of the receiver cannot read; upgrade it";
         Err(Refusal::new(RefuseCode::Format, text))
     }
-}
-
-fn has_mark(database: &Database) -> bool {
-    Mark::Level(CURRENT).is_in(&database.commit().history)
 }
 
 #[cfg(test)]

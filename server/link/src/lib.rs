@@ -74,7 +74,10 @@ pub use session::{
 
 pub use clock::Now;
 pub use message::{Ack, FullMode, Hello, HelloDatabase, Message, Refusal, RefuseCode, Welcome};
-pub use reservations::{DurableFrontier, Frontier, Owner, Reservation, Reservations};
+pub use previous::{LEVEL, has_left_previous};
+pub use reservations::{
+    Announcements, DurableFrontier, Frontier, Owner, Reservation, Reservations,
+};
 pub use rules::Rule;
 pub use session::chain::Chain;
 pub use session::endpoint::Endpoint;

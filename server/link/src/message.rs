@@ -9,6 +9,7 @@
 
 mod call;
 mod codec;
+mod compressed;
 mod frame;
 mod hello;
 mod hello_codec;
@@ -153,14 +154,14 @@ pub enum Message<'a> {
     Held {
         /// Number of the database.
         database: StoredDatabase,
-        /// The complete frontier, not a difference.
+        /// The changes since the last one, or since the hello. Release 0.3.0 sends and needs every row.
         held: Frontier,
     },
     /// Reservations of the source, which its replicas keep as well.
     Reservations {
         /// Unix milliseconds by the sender's clock.
         clock_ms: u64,
-        /// All reservations.
+        /// All reservations, with the [changes](crate::Announcements) of their frontiers.
         all: Box<Reservations>,
     },
     /// The instances beyond the sender in a [chain](crate::Chain) of replicas. The source sends the first one.

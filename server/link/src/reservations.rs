@@ -9,12 +9,14 @@
 //!
 //! A frontier may be lower than necessary, which keeps more log. It must never be higher.
 
+mod changes;
 mod encode;
 mod frontier;
 
 #[cfg(test)]
 mod tests;
 
+pub use changes::Announcements;
 pub use frontier::{DurableFrontier, Frontier};
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,5 +1,6 @@
 //! Encoding and decoding of messages.
 
+use super::compressed::take_compressed;
 use super::frame::{close_frame, open_frame};
 use super::hello_codec::{
     mode_byte, put_hello, put_refusal, put_welcome, take_hello, take_mode, take_refusal,
@@ -56,6 +57,7 @@ pub(super) mod kind {
     pub(in crate::message) const PASSWORD: u8 = 35;
     pub(in crate::message) const LEVEL: u8 = 36;
     pub(in crate::message) const PART: u8 = 37;
+    pub(in crate::message) const COMPRESSED: u8 = 38;
     pub(in crate::message) const RANGE_REQUEST: u8 = 40;
     pub(in crate::message) const RANGE_ANSWER: u8 = 41;
     pub(in crate::message) const CALL: u8 = 42;
@@ -360,6 +362,7 @@ impl Message<'_> {
             kind::CONFLICTS => return Ok(Message::Conflicts { packed: r.rest() }),
             kind::FRESHNESS => Message::Freshness(Box::new(Report::decode(r)?)),
             kind::PART => return take_part(r),
+            kind::COMPRESSED => return take_compressed(r),
             which @ (kind::AUDIT_QUESTION | kind::AUDIT_ANSWER) => return take_audit(which, r),
             which @ kind::BEACON..=kind::COMMITTED => take_quorum(which, r)?,
             other => return take_full(other, r),

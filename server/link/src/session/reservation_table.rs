@@ -13,8 +13,8 @@ use crate::message::{
     check_frame,
 };
 use crate::reservations::{
-    Bounds, DurableFrontier, End, Frontier, Owner, Removed, Reservation, Reservations, ReviewInput,
-    Start,
+    Announcements, Bounds, DurableFrontier, End, Frontier, Owner, Removed, Reservation,
+    Reservations, ReviewInput, Start,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -255,11 +255,20 @@ impl ReservationTable {
     }
 
     /// Appends the reservations if the replica does not have their current version.
-    pub fn announce(&self, number: &mut u64, now: Now, out: &mut Vec<u8>) {
+    pub fn announce(
+        &self,
+        (number, link): (&mut u64, &mut Announcements),
+        now: Now,
+        out: &mut Vec<u8>,
+    ) {
         let state = self.state.lock();
         if *number != state.outgoing.0 {
             *number = state.outgoing.0;
-            encode(&state.outgoing.1, now, out);
+            let mut all = Box::new(state.outgoing.1.clone());
+            drop(state);
+            link.abridge(&mut all);
+            let clock_ms = now.wall_ms;
+            Message::Reservations { clock_ms, all }.encode(out);
         }
     }
 

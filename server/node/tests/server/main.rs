@@ -45,6 +45,7 @@ mod merging;
 mod migrate;
 mod modules;
 mod monitor;
+mod origins;
 mod pair;
 mod passwords;
 mod pause;

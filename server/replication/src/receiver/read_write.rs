@@ -12,7 +12,7 @@ use tandem_instance::base::memory;
 use tandem_link::freshness::SiteState;
 use tandem_link::message::{FRAME_BYTES_MAX, Lane, RECEIVING, STANDING, SYNC_WANTED};
 use tandem_link::quorum::BEACON_PERIOD_MS;
-use tandem_link::{Message, Throttle, receiver};
+use tandem_link::{Announcements, Message, Throttle, receiver};
 use tandem_proto::StoredDatabase;
 use tandem_proto::status::LinkKind;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
@@ -32,6 +32,7 @@ pub(crate) struct Transport {
     pub(crate) outgoing: mpsc::UnboundedSender<Vec<u8>>,
     /// The other end of `outgoing`.
     pub(crate) to_send: mpsc::UnboundedReceiver<Vec<u8>>,
+    pub(crate) announcements: Announcements,
 }
 
 impl Transport {
@@ -49,13 +50,14 @@ impl Transport {
             asked,
             outgoing,
             to_send,
+            announcements,
         } = self;
         let mut reading = BufReader::new(reading);
         let mut writing = writing.lock().await;
         tokio::select! {
             biased;
             ended = write(&settings, &mut *writing, to_send) => ended,
-            ended = read(&shared, &upstream, &settings, &mut reading, incoming, &outgoing, &asked) => ended,
+            ended = read(&shared, &upstream, &settings, (&mut reading, announcements), incoming, &outgoing, &asked) => ended,
         }
     }
 }
@@ -64,7 +66,7 @@ async fn read(
     shared: &Shared,
     upstream: &Upstream,
     settings: &Settings,
-    socket: &mut (impl AsyncRead + Unpin),
+    (socket, mut announcements): (&mut (impl AsyncRead + Unpin), Announcements),
     queue: mpsc::Sender<Received>,
     outgoing: &mpsc::UnboundedSender<Vec<u8>>,
     asked: &mpsc::Sender<(StoredDatabase, Vec<u8>)>,
@@ -134,7 +136,13 @@ async fn read(
                     }
                 ) {
                     let mut answer = Vec::new();
-                    receiver::control(&shared.endpoint, message, now(), &mut answer)?;
+                    receiver::control(
+                        &shared.endpoint,
+                        &mut announcements,
+                        message,
+                        now(),
+                        &mut answer,
+                    )?;
                     if !answer.is_empty() {
                         drop(outgoing.send(answer));
                     }

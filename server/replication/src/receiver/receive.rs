@@ -24,7 +24,7 @@ use crate::transport::queue::{QUEUE_FRAMES, Queue, TransportError};
 use crate::transport::shared_socket::{SharedSocket, SharedStream};
 use crate::transport::shared_task::SharedTask;
 use crate::transport::shortcut::{Shortcut, attend};
-use crate::transport::wire::{WireError, read_frame, within, write_message};
+use crate::transport::wire::{WireError, read_frame, within, write_bytes, write_message};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -39,7 +39,9 @@ use tandem_link::handshake::check_welcome;
 use tandem_link::message::FRAME_BYTES_MAX;
 use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
 use tandem_link::source::check_not_cloned;
-use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Verdict};
+use tandem_link::{
+    Announcements, FullMode, Message, ReceiverSession, Refusal, RefuseCode, Verdict,
+};
 use tandem_merge::history::Refused;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::{Crew, StoreError};
@@ -262,6 +264,7 @@ pub(crate) async fn pull(
         }
     };
     let exchange = Exchange::of(&agreed);
+    let announcements = Announcements::new(&agreed.hello, &agreed.welcome);
     let (name, version) = (upstream.wanted.target.to_string(), agreed.hello.version);
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, frames) = mpsc::channel(QUEUE_FRAMES);
@@ -290,6 +293,7 @@ pub(crate) async fn pull(
         asked: asked.clone(),
         outgoing: outgoing.clone(),
         to_send,
+        announcements,
     };
     let transport = Arc::new(SharedTask::new(
         transport.run(reading, Arc::clone(&writing)),
@@ -441,12 +445,8 @@ async fn exchange_hello(
         &shared.endpoint.paused,
         &mut hello,
     );
-    write_message(
-        socket,
-        &Message::Hello(Box::new(hello.clone())),
-        settings.timeout,
-    )
-    .await?;
+    let frame = Message::Hello(Box::new(hello.clone())).to_handshake(hello.version);
+    write_bytes(socket, &frame, settings.timeout).await?;
     let mut buffer = Vec::new();
     read_frame(socket, &mut buffer, FRAME_BYTES_MAX, settings.timeout).await?;
     let welcome = match Message::decode(&buffer).map_err(WireError::from)? {

@@ -15,7 +15,7 @@ use crate::repair;
 use crate::state::downstream::Downstream;
 use crate::state::shared::{Settings, Shared};
 use crate::transport::medium::Medium;
-use crate::transport::wire::{WireError, write_message};
+use crate::transport::wire::{WireError, write_bytes, write_message};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -167,8 +167,8 @@ async fn serve_link(
         });
     }
     fetch_if_ahead(shared, &hello, &answer.welcome, &host);
-    let message = Message::Welcome(Box::new(answer.welcome.clone()));
-    write_message(&mut socket, &message, settings.timeout).await?;
+    let frame = Message::Welcome(Box::new(answer.welcome.clone())).to_handshake(hello.version);
+    write_bytes(&mut socket, &frame, settings.timeout).await?;
     serve_connection(shared, settings, socket, &Arc::new(hello), &answer, host).await
 }
 

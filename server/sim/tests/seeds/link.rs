@@ -17,8 +17,8 @@ use tandem_link::receiver::{
 };
 use tandem_link::source::{Backlog, Receiver, SourceSettings, check_not_cloned};
 use tandem_link::{
-    FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Version,
-    Welcome,
+    Announcements, FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode,
+    SourceSession, Version, Welcome,
 };
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_proto::{InstanceId, StoredDatabase};
@@ -80,6 +80,7 @@ pub(crate) struct Link {
     to_receiver: FramePipe,
     sending: Option<(Arc<Receiver>, SourceSession)>,
     receiving: Option<ReceiverSession>,
+    announcements: Option<Announcements>,
     /// A database was refused, and is asked for again at this time.
     refused: Option<(Refusal, u64)>,
     has_switched: bool,
@@ -184,6 +185,7 @@ impl Link {
             to_receiver: FramePipe::default(),
             sending: None,
             receiving: None,
+            announcements: None,
             refused: None,
             has_switched: false,
             is_closed: false,
@@ -385,14 +387,15 @@ impl Link {
     ) -> Result<(), LinkEnd> {
         let (message, now) = (decode(payload)?, receiver.clocks(context.now_ms));
         let mut out = Vec::new();
-        let Some(session) = &mut self.receiving else {
+        let (Some(session), Some(announcements)) = (&mut self.receiving, &mut self.announcements)
+        else {
             return self.welcomed(message, receiver, context);
         };
         let lane = Lane::of(payload);
         self.progress.parts += u64::from(matches!(message, Message::FullPart { .. }));
         self.progress.continued += u64::from(matches!(message, Message::FullResumed { .. }));
         let taken = if lane == Lane::Control {
-            let heard = control(&receiver.endpoint, message, now, &mut out);
+            let heard = control(&receiver.endpoint, announcements, message, now, &mut out);
             heard.map_err(|ended| LinkEnd::Transient(ended.to_string()))?;
             if session.awaits_replicas() {
                 let host = running(receiver)?;
@@ -485,6 +488,7 @@ impl Link {
         let now = receiver.clocks(context.now_ms);
         let endpoint = tampering::endpoint(receiver, context.sabotage);
         let (host, handshake) = (running(receiver)?, (&*self.hello, &*welcome));
+        self.announcements = Some(Announcements::new(&self.hello, &welcome));
         let mut begun = ReceiverSession::begin(&host, &endpoint, handshake, now);
         if let Err(ReceiveError::Diverged { needs_resync }) = begun {
             self.progress.diverged = Some(needs_resync);

@@ -1,7 +1,8 @@
 //! Acknowledgements of applied and of durable records.
 
 use crate::clock::Now;
-use crate::message::{Ack, InstanceIds, Message, Rows};
+use crate::message::{Ack, Hello, HelloDatabase, InstanceIds, Message, Rows};
+use crate::previous::has_left_previous;
 use crate::reservations::Frontier;
 use crate::session::endpoint::Endpoint;
 use crate::session::origins::announce_origins;
@@ -34,7 +35,7 @@ struct DatabaseAcks {
     database: Arc<Database>,
     /// Number of origins that were announced to the source.
     announced: usize,
-    /// Version vector in the last ack.
+    /// Version vector in the last ack, or else in the hello.
     acked: VersionVector,
     applied_lsn: Lsn,
     durable_lsn: Lsn,
@@ -45,8 +46,9 @@ struct DatabaseAcks {
     unwritten: VecDeque<(Lsn, Lsn, Rows)>,
     /// Whether a full resync is in progress. Until it switches to the new state, no `Held` report is sent.
     is_filling: bool,
-    /// Last report of what the local group holds durably.
-    reported: Option<Frontier>,
+    /// Last report of what the local group holds durably, or else the data in the hello.
+    reported: Frontier,
+    has_reported: bool,
     /// Last report about the merge that this instance repeats.
     preparation: Preparation,
 }
@@ -58,6 +60,8 @@ pub struct Acks {
     last_sent_ms: Mutex<(u64, u64), order::LastAck>,
     /// Whether the source has a reservation for this receiver.
     has_reservation: bool,
+    /// Whether the handshake has shown that the source needs only the changes of a report.
+    reads_changes: bool,
     merges: Arc<RepeatedMerges>,
     /// For a replica: the instances below it that it has named last.
     named: Option<Mutex<InstanceIds, order::Innermost>>,
@@ -70,33 +74,39 @@ impl std::fmt::Debug for Acks {
 }
 
 impl Acks {
-    pub(super) fn new(
-        kind: LinkKind,
-        has_reservation: bool,
-        merges: &Arc<RepeatedMerges>,
-        now: Now,
-    ) -> Self {
+    pub(super) fn new(hello: &Hello, merges: &Arc<RepeatedMerges>, now: Now) -> Self {
+        let is_replica = hello.kind == LinkKind::Replica;
         Self {
             accounts: Mutex::default(),
             last_sent_ms: Mutex::new((now.uptime_ms, now.uptime_ms)),
-            has_reservation,
+            has_reservation: hello.kind != LinkKind::Handover,
+            // Another master may be behind a tunnel, which hides its version.
+            reads_changes: is_replica && !hello.version.is_previous(),
             merges: Arc::clone(merges),
-            named: (kind == LinkKind::Replica).then(Mutex::default),
+            named: is_replica.then(Mutex::default),
         }
     }
 
-    /// Adds a database. The source knows `announced` origins from the hello.
-    pub(super) fn open(&self, database: &Arc<Database>, announced: usize, is_filling: bool) {
+    /// Adds a database, of which the hello has `offered` this state.
+    pub(super) fn open(
+        &self,
+        database: &Arc<Database>,
+        offered: Option<&HelloDatabase>,
+        is_filling: bool,
+    ) {
         let account = DatabaseAcks {
             database: Arc::clone(database),
-            announced,
-            acked: VersionVector::new(),
+            announced: offered.map_or(0, |it| it.origins.len()),
+            acked: offered
+                .filter(|_| !is_filling)
+                .map_or_default(|it| it.vv.clone()),
             applied_lsn: Lsn::ZERO,
             durable_lsn: Lsn::ZERO,
             pending: VecDeque::new(),
             unwritten: VecDeque::new(),
             is_filling,
-            reported: None,
+            reported: offered.map_or_default(|it| Frontier::new(&it.vv, &it.origins)),
+            has_reported: false,
             preparation: Preparation::Absent,
         };
         self.accounts.lock().insert(database.number, account);
@@ -228,11 +238,19 @@ impl Acks {
         for account in accounts.values_mut().filter(|one| !one.is_filling) {
             let reservations = &endpoint.reservations;
             let held = reservations.held_by_group(&account.database, is_writer, now);
-            if account.reported.as_ref() != Some(&held) {
-                account.reported = Some(held.clone());
-                let database = account.database.number;
-                Message::Held { database, held }.encode(out);
+            if account.has_reported && account.reported == held {
+                continue;
             }
+            let mut changes = held.changes_since(&account.reported);
+            if !self.reads_changes && !has_left_previous(&account.database) {
+                changes.join(&held);
+            }
+            (account.reported, account.has_reported) = (held, true);
+            Message::Held {
+                database: account.database.number,
+                held: changes,
+            }
+            .encode(out);
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::clock::Now;
 use crate::message::{AILING, Message};
+use crate::reservations::Announcements;
 use crate::session::endpoint::Endpoint;
 use crate::session::hearing::Ailment;
 
@@ -14,6 +15,7 @@ pub struct Ended(pub String);
 /// answer.
 pub fn control(
     endpoint: &Endpoint,
+    announcements: &mut Announcements,
     message: Message<'_>,
     now: Now,
     out: &mut Vec<u8>,
@@ -24,7 +26,8 @@ pub fn control(
             asked_ms: clock_ms,
         }
         .encode(out),
-        Message::Reservations { clock_ms, all } => {
+        Message::Reservations { clock_ms, mut all } => {
+            announcements.restore(&mut all);
             endpoint.reservations.set_announced(clock_ms, *all, now);
         }
         Message::Chain(above) => endpoint.chain.hear_source(above),

@@ -9,7 +9,7 @@ use super::reason::Reason;
 use super::voting::{self, Voting};
 use crate::clock::Now;
 use crate::message::{
-    FullMode, Hello, Lead, Message, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
+    FullMode, Hello, HelloDatabase, Lead, Message, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
 };
 use crate::session::chain::Linked;
 use crate::session::endpoint::Endpoint;
@@ -102,7 +102,6 @@ impl ReceiverSession {
         (hello, welcome): (&Hello, &Welcome),
         now: Now,
     ) -> Result<Self, ReceiveError> {
-        let has_reservation = hello.kind != LinkKind::Handover;
         let quorum = &endpoint.quorum;
         let mut tenure = quorum.tenure();
         let mut voting = None;
@@ -126,12 +125,7 @@ impl ReceiverSession {
             parts: Vec::new(),
             databases: BTreeMap::new(),
             refused: BTreeMap::new(),
-            acks: Arc::new(Acks::new(
-                hello.kind,
-                has_reservation,
-                &endpoint.merges,
-                now,
-            )),
+            acks: Arc::new(Acks::new(hello, &endpoint.merges, now)),
             progress: Progress::default(),
             may_pause: true,
             estimate: Estimate::default(),
@@ -145,8 +139,7 @@ impl ReceiverSession {
             } else {
                 let mut offered = hello.databases.iter();
                 let offered = offered.find(|held| held.number == answer.number);
-                let announced = offered.map_or(0, |held| held.origins.len());
-                session.begin_database(host, answer, announced, now)?;
+                session.begin_database(host, answer, offered, now)?;
                 // The view also filters what is sent to the source, so it must not have what the source may lack.
                 if !(host.store().is_partitioned() && answer.repeats(hello)) {
                     let incoming = session.incoming(answer.number)?;
@@ -172,12 +165,12 @@ impl ReceiverSession {
         Ok(session)
     }
 
-    /// Begins a database. The source knows `announced` origins of its table.
+    /// Begins a database, of which the hello has `offered` this state.
     fn begin_database(
         &mut self,
         host: &dyn Host,
         answer: &WelcomeDatabase,
-        announced: usize,
+        offered: Option<&HelloDatabase>,
         now: Now,
     ) -> Result<(), ReceiveError> {
         let database = host
@@ -202,7 +195,7 @@ impl ReceiverSession {
             let records = highs.fold(0, u64::saturating_add);
             self.estimate.add_database(answer.number, records);
         }
-        self.acks.open(database, announced, full_resync.is_some());
+        self.acks.open(database, offered, full_resync.is_some());
         let incoming = Incoming {
             database: Arc::clone(database),
             map,
@@ -493,7 +486,7 @@ impl ReceiverSession {
                 vv: VersionVector::new(),
                 verdict: Verdict::Partial,
             };
-            self.begin_database(host, &answer, 0, now)?;
+            self.begin_database(host, &answer, None, now)?;
         }
         let incoming = self.incoming(number)?;
         if incoming.map.len() != first as usize {

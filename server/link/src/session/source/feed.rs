@@ -129,8 +129,10 @@ pub(super) struct Feed {
     announced: usize,
     /// LSN in the last `Head` or `Records`.
     passed_lsn: Lsn,
-    /// Version vector in the last `Head`.
+    /// Version vector in the last `Head`, or else in the welcome.
     announced_vv: VersionVector,
+    /// Whether a `Head` is due even if nothing has changed.
+    owes_head: bool,
     /// Index of the origin under which the receiver writes.
     own: Option<OriginIndex>,
     stage: Stage,
@@ -194,6 +196,7 @@ impl Feed {
             announced,
             passed_lsn: lsn,
             announced_vv: VersionVector::new(),
+            owes_head: false,
             own: None,
             stage,
             has_queried: false,
@@ -209,6 +212,14 @@ impl Feed {
             noted: None,
             part: None,
         })
+    }
+
+    /// Notes the version vector in the welcome, so that the first `Head` does not repeat it.
+    pub(super) fn note_welcome(&mut self, vv: &VersionVector) {
+        if matches!(self.stage, Stage::Stream) {
+            self.announced_vv.clone_from(vv);
+            self.owes_head = !vv.is_empty();
+        }
     }
 
     /// Keeps new records in memory until they are sent, once the log is streamed.
@@ -513,7 +524,7 @@ impl Feed {
             .map(|(index, row)| (index, row.high))
             .collect();
         let lsn = self.lsn();
-        if rows.is_empty() && lsn == self.passed_lsn {
+        if !std::mem::take(&mut self.owes_head) && rows.is_empty() && lsn == self.passed_lsn {
             return Ok(());
         }
         self.passed_lsn = lsn;

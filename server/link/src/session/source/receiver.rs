@@ -50,6 +50,8 @@ pub struct Receiver {
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
     progress: Mutex<BTreeMap<StoredDatabase, DatabaseProgress>, order::Progress>,
+    /// The frontiers to which its next `Held` refers; `None` if it runs release 0.3.0, and sends whole ones.
+    reported: Option<Mutex<BTreeMap<StoredDatabase, Frontier>, order::Innermost>>,
     /// Partitions that the receiver still had at the handshake, although this instance no longer has them.
     leftovers: Mutex<Vec<StoredDatabase>>,
     /// Databases in which the receiver has records that no view shows, because the session has not begun or has
@@ -90,6 +92,8 @@ impl Receiver {
     /// Creates a receiver from its hello. Others can reach it at `host`.
     pub fn new(hello: &Hello, host: String, owner: Option<Owner>, now: Now) -> Self {
         let filled = hello.databases.iter().filter(|it| !it.vv.is_empty());
+        let offered = hello.databases.iter();
+        let offered = offered.map(|it| (it.number, Frontier::new(&it.vv, &it.origins)));
         Self {
             kind: hello.kind,
             host,
@@ -102,6 +106,7 @@ impl Receiver {
             repeats_merges: repeats_merges(hello),
             echoes: AtomicU64::new(0),
             progress: Mutex::default(),
+            reported: (!hello.version.is_previous()).then(|| Mutex::new(offered.collect())),
             leftovers: Mutex::default(),
             untracked: Mutex::new(filled.map(|it| it.number).collect()),
             last_received_ms: AtomicU64::new(now.uptime_ms),
@@ -178,13 +183,7 @@ impl Receiver {
                 outcome.has_committed = self.count(endpoint, Some(vote), all);
             }
             Message::Held { database, held } => {
-                // Update the view before the reservation. Otherwise the log could be purged while the view still lacks
-                // these records.
-                self.progress(database, |progress| progress.holds_frontier(&held));
-                if let Some(owner) = &self.owner {
-                    let reservations = &endpoint.reservations;
-                    reservations.report(owner, &self.instance_id, database, held);
-                }
+                self.note_held(endpoint, database, held);
                 return Ok(outcome);
             }
             Message::Origins {
@@ -238,6 +237,22 @@ impl Receiver {
         self.last_received_ms
             .store(now.uptime_ms, Ordering::Relaxed);
         Ok(outcome)
+    }
+
+    fn note_held(&self, endpoint: &Endpoint, database: StoredDatabase, mut held: Frontier) {
+        if let Some(reported) = &self.reported {
+            let mut reported = reported.lock();
+            let whole = reported.entry(database).or_default();
+            whole.apply(&held);
+            held.clone_from(whole);
+        }
+        // Update the view before the reservation. Otherwise the log could be purged while the view still lacks these
+        // records.
+        self.progress(database, |progress| progress.holds_frontier(&held));
+        if let Some(owner) = &self.owner {
+            let reservations = &endpoint.reservations;
+            reservations.report(owner, &self.instance_id, database, held);
+        }
     }
 
     /// Passes the progress of a voter in these databases to the leader's tally.

@@ -9,7 +9,7 @@ use super::settings::SourceSettings;
 use crate::clock::Now;
 use crate::message::{FullMode, Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
 use crate::message::{InstanceIds, WelcomeDatabase};
-use crate::reservations::Owner;
+use crate::reservations::{Announcements, Owner};
 use crate::session::chain::Linked;
 use crate::session::endpoint::{Endpoint, count};
 use crate::session::milestone::{Extent, Milestone};
@@ -55,6 +55,7 @@ pub struct SourceSession {
     last: StoredDatabase,
     /// Version of the reservations that were announced last; 0 for none.
     reservations: u64,
+    announcements: Announcements,
     /// Keeps a replica in the [chain](Endpoint::chain).
     replica: Option<Arc<Linked>>,
     /// The instances above this one that were named to it last.
@@ -131,6 +132,7 @@ impl SourceSession {
             sends_all: true,
             last: StoredDatabase(0),
             reservations: 0,
+            announcements: Announcements::new(hello, welcome),
             replica: (hello.kind == LinkKind::Replica)
                 .then(|| endpoint.chain.link_replica(&hello.instance_id)),
             named: None,
@@ -168,7 +170,12 @@ impl SourceSession {
             } else if let Some(database) = store.get(answer.number) {
                 let announced = answer.origins.len();
                 session.begin_database(database, &answer.verdict, announced, now)?;
-
+                // The receiver of a partition does not trust an answer that repeats its own state.
+                if !store.is_partitioned()
+                    && let Some(feed) = session.feeds.get_mut(&answer.number)
+                {
+                    feed.note_welcome(&answer.vv);
+                }
                 let is_ahead =
                     |it: &HelloDatabase| it.number == answer.number && it.is_ahead_of(answer);
                 if is_early && hello.databases.iter().any(is_ahead) {
@@ -449,7 +456,7 @@ impl SourceSession {
         }
         if matches!(self.receiver.owner, Some(Owner::Replica(_))) {
             let reservations = &self.endpoint.reservations;
-            reservations.announce(&mut self.reservations, now, out);
+            reservations.announce((&mut self.reservations, &mut self.announcements), now, out);
             self.tend_chain(out);
         }
         Message::Ping {
