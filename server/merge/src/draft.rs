@@ -294,11 +294,12 @@ impl<'o> Draft<'o> {
             Some(_) => {}
         }
         self.changes += 1;
-        let concurrency = self.concurrency;
+        let (concurrency, own) = (self.concurrency, self.own);
         let create = || {
             let mut pending = Box::new(Pending::new(base, now, origins));
             if concurrency.is_possible() {
                 pending.keep_expired_fields();
+                pending.creator = own.filter(|_| origins.admits_generations());
             }
             pending
         };

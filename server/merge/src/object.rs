@@ -11,6 +11,7 @@ mod disk;
 mod earlier;
 mod encode;
 mod expiry;
+mod field_sums;
 pub(crate) mod fields;
 mod general;
 mod head;

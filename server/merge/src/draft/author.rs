@@ -2,6 +2,7 @@
 
 use crate::concurrency::Concurrency;
 use crate::effect::Kind;
+use crate::hidden::Hidden;
 use crate::object::Object;
 use crate::origin::{OriginIndex, Origins};
 use crate::stamp::Stamp;
@@ -41,6 +42,17 @@ impl<'a> Author<'a> {
     #[inline]
     pub(super) fn kind(self) -> Option<Kind> {
         self.object?.kind(self.now, self.origins)
+    }
+
+    /// Returns the hidden content of the key, and its visible type.
+    #[inline]
+    pub(super) fn look(self) -> (Hidden, Option<Kind>) {
+        let Some(object) = self.object else {
+            return (Hidden::default(), None);
+        };
+        let hide = object.hidden(self.now);
+        let shown = object.kind_beside(&hide, self.now, self.origins);
+        (hide, shown)
     }
 
     #[inline]

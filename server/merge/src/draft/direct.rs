@@ -55,25 +55,22 @@ impl<'a> Operand<'a> {
     }
 
     /// Emits the effects that must precede a write of type `kind`. The key must have that type (`shown`) or be
-    /// invisible. Returns the object unless it was cleared, and its hidden content.
+    /// invisible. Returns the object unless it was cleared.
     #[inline]
     fn prepare_write(
         &self,
         (kind, touch): (Kind, Touch),
-        shown: bool,
+        (hide, shown): (&Hidden, Option<Kind>),
         out: &mut EffectWriter,
-    ) -> (Option<&'a Object>, Hidden) {
+    ) -> Option<&'a Object> {
         let (author, key) = (self.author, self.key);
-        let hide = author
-            .object
-            .map_or_default(|object| object.hidden(author.now));
-        if !shown {
-            self.create((kind, touch), &hide, out);
-            return (None, hide);
+        if shown.is_none() {
+            self.create((kind, touch), hide, out);
+            return None;
         }
         // A command that writes several times repeats the deadline once.
         if out.is_empty() || !hide.is_nothing() {
-            self.proceed((kind, touch), &hide, out);
+            self.proceed((kind, touch), hide, out);
         }
         if author
             .object
@@ -86,12 +83,20 @@ impl<'a> Operand<'a> {
                 watermarks: Watermarks(&watermarks),
             });
         }
-        (author.object, hide)
+        author.object
     }
 
     /// Precedes a write to a visible key.
     #[inline]
     fn proceed(&self, what: (Kind, Touch), hide: &Hidden, out: &mut EffectWriter) {
+        let is_named = self.author.object.is_some_and(Object::is_named);
+        if is_named || self.author.concurrency.is_possible() || !hide.is_nothing() {
+            self.write_head(what, hide, out);
+        }
+    }
+
+    #[inline(never)]
+    fn write_head(&self, what: (Kind, Touch), hide: &Hidden, out: &mut EffectWriter) {
         match self.author.namer(self.key) {
             Some(namer) => _ = namer.proceed(what, hide, false, out),
             None if hide.is_nothing() => self.author.repeat(out),
@@ -181,13 +186,7 @@ pub fn put_elements(
     elements: &[(&[u8], &[u8])],
     out: &mut EffectWriter,
 ) -> bool {
-    let Author {
-        object,
-        now,
-        origins,
-        ..
-    } = author;
-    let shown = object.and_then(|object| object.kind(now, origins));
+    let (hide, shown) = author.look();
     if shown.is_some_and(|shown| shown != kind) {
         return false;
     }
@@ -197,7 +196,7 @@ pub fn put_elements(
     } else {
         Touch::Parts
     };
-    let (left, _) = operand.prepare_write((kind, touch), shown.is_some(), out);
+    let left = operand.prepare_write((kind, touch), (&hide, shown), out);
     for (name, value) in elements {
         operand.put(left, CellId::Element(kind, name), value, out);
     }
@@ -232,25 +231,19 @@ pub fn push(
     out: &mut EffectWriter,
 ) -> Option<usize> {
     let own = author.own?;
-    let Author {
-        object,
-        now,
-        origins,
-        ..
-    } = author;
-    let shown = object.and_then(|object| object.kind(now, origins));
+    let (hide, shown) = author.look();
     if shown.is_some_and(|shown| shown != Kind::List) {
         return None;
     }
     let operand = Operand { author, key };
-    let (left, hide) = operand.prepare_write((Kind::List, Touch::Parts), shown.is_some(), out);
+    let left = operand.prepare_write((Kind::List, Touch::Parts), (&hide, shown), out);
     let end = left.and_then(|object| object.list_end(side));
     let mut name = Vec::with_capacity(16);
     for (index, value) in (0..).zip(values) {
         let inserter = Inserter {
             own,
             index,
-            origins,
+            origins: author.origins,
         };
         inserter.pushed(end.map(|(name, _)| name), side, &mut name);
         operand.put(None, CellId::Element(Kind::List, &name), value, out);
@@ -333,17 +326,16 @@ pub fn add(
     {
         return Ok(Number::Int(value));
     }
-    let shown = object.and_then(|object| object.kind(now, origins));
+    let (hidden, shown) = author.look();
     if shown.is_some_and(|shown| shown != kind) || kind == Kind::Set {
         return Err(AddError::WrongType);
     }
     let seen = object.filter(|_| shown.is_some());
+    let hide = seen.map_or(&NOTHING, |_| &hidden);
     let old = seen.map_or(Amount::Absent, |object| {
-        let hide = &object.hidden(now);
         object.parts(kind, element, hide, origins).amount(kind)
     });
     let target = sum(kind, old, delta)?;
-    let hide = &seen.map_or_default(|object| object.hidden(now));
     let concurrency = author.concurrency;
     let adder = Adder { own, concurrency };
     let addition = addition(seen, kind, element, delta, adder, hide, origins)
@@ -354,7 +346,7 @@ pub fn add(
     } else {
         Touch::Parts
     };
-    let (left, _) = operand.prepare_write((kind, touch), shown.is_some(), out);
+    let left = operand.prepare_write((kind, touch), (&hidden, shown), out);
     let Some(addition) = addition else {
         let value = crate::cell::counter::value_of(kind, target.value);
         operand.put(left, CellId::Element(kind, element), &value, out);

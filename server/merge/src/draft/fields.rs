@@ -7,7 +7,7 @@ use crate::deadline::Deadline;
 use crate::effect::Kind;
 use crate::hidden::NOTHING;
 use crate::object::Object;
-use crate::object::fields::{FieldEnd, expiry_name, requested, schedule_name};
+use crate::object::fields::{FieldEnd, OWN_SUM, expiry_name, requested, schedule_name};
 use crate::origin::Origins;
 use crate::stamp::{NEVER, Stamp};
 
@@ -192,6 +192,23 @@ impl Pending<'_> {
         self.remove(Kind::FieldExpiry, &schedule_name(at, field), origins);
     }
 
+    /// Whether a field is a counter of the local origin alone, to which other masters may be adding unseen.
+    fn is_own_sum(&self, field: &[u8], origins: &Origins) -> bool {
+        let touched = self.touched(Kind::Hash, field);
+        let Some(own) = self
+            .creator
+            .filter(|_| touched.is_none_or(|it| it.put.is_none()))
+        else {
+            return false;
+        };
+        let base = self.base_of(Kind::Hash);
+        base.filter(|_| touched.is_none_or(|it| !it.replaced))
+            .is_none_or(|base| {
+                let cell = base.cell(Kind::Hash, field, origins);
+                cell.live_entries(&self.hide).all(|(whose, _)| whose == own)
+            })
+    }
+
     /// Writes and schedules a deadline, or the marker of `HPERSIST` for [`NEVER`].
     fn write_expiry(&mut self, field: &[u8], deadline: Stamp, origins: &Origins) {
         let is_kept = self
@@ -201,7 +218,11 @@ impl Pending<'_> {
             Some(base) if is_kept => base.field_write(field, &self.hide, origins),
             _ => None,
         };
-        let seen = value.map_or(0, |value| value.stamp);
+        let seen = match value {
+            Some(value) => value.stamp,
+            None if self.is_own_sum(field, origins) => OWN_SUM,
+            None => 0,
+        };
         let end = FieldEnd::new(deadline, seen, self.now);
         self.put(
             Kind::FieldExpiry,

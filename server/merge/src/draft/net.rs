@@ -10,6 +10,7 @@ use super::pending::{Pending, Reference, Touched, kinds};
 use super::{Draft, direct};
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Watermarks};
 use crate::end::End;
+use crate::object::fields::scheduled;
 use crate::object::{Object, Observed};
 use crate::origin::Origins;
 use crate::position::{self, Side};
@@ -159,6 +160,7 @@ impl KeyEffects<'_, '_> {
             Some(_) => self.write_cuts(),
             None => {}
         }
+        self.remove_lapsed_sums();
         self.write_cells();
         self.write_loaded();
         pending.write_roster(key, self.origins, self.out);
@@ -338,6 +340,45 @@ impl KeyEffects<'_, '_> {
         }
     }
 
+    /// Removes the expired sums of the fields whose expiries change, because nothing would hide them afterwards.
+    fn remove_lapsed_sums(&mut self) {
+        let (pending, kind) = (self.pending, Kind::Hash);
+        let base = pending.base_of(kind);
+        let Some(base) = base.filter(|it| it.next_field_expiry() < pending.now) else {
+            return;
+        };
+        let names = pending.cells[Kind::FieldExpiry as usize].iter();
+        let due = names.map(|(name, _)| scheduled(name));
+        let mut fields: Vec<_> = due.filter(|it| it.0 < pending.now).map(|it| it.1).collect();
+        fields.sort_unstable();
+        fields.dedup();
+        self.watermarks.clear();
+        for field in fields {
+            let lapsed = base.lapsed_sums(kind, field, pending.now, self.origins);
+            if lapsed.is_empty() || pending.touched(kind, field).is_some_and(|it| it.replaced) {
+                continue;
+            }
+            let counts = base.cell(kind, field, self.origins).counts.into_iter();
+            let removals: Vec<_> = counts
+                .filter(|(whose, _)| lapsed.contains(whose))
+                .map(|(whose, entry)| entry.watermark(self.origins.named(whose)))
+                .collect();
+            Watermarks::encode_cell(
+                &[],
+                &CellId::Element(kind, field),
+                &removals,
+                self.watermarks,
+            );
+        }
+        if !self.watermarks.is_empty() {
+            self.out.push(&Effect::Others {
+                key: self.key,
+                kind,
+                watermarks: Watermarks(self.watermarks),
+            });
+        }
+    }
+
     fn write_cells(&mut self) {
         let pending = self.pending;
         let key = self.key;
@@ -410,6 +451,7 @@ impl KeyEffects<'_, '_> {
                 }) = touched.addition
                 {
                     if let Some(base) = self.pending.base_of(kind)
+                        && self.origins.admits_generations()
                         && !touched.replaced
                         && self.pending.hide.is_nothing()
                     {

@@ -149,7 +149,8 @@ fn is_taken(cell: &Cell<'_>, hidden: &Hidden, seen: &VersionVector, left: &Cell<
                 && other.start == entry.start
                 && other.removed_sequence <= entry.removed_sequence
         };
-        let sequence = entry.start.max(entry.removed_sequence + 1);
+        let first = entry.start.min(entry.sequence);
+        let sequence = first.max(entry.removed_sequence + 1);
         seen.covers(Dot { origin, sequence }) && !left.counts.iter().any(is_whole)
     };
     let mut values = cell.visible(hidden).map(|one| one.dot).peekable();

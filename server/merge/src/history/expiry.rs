@@ -185,6 +185,14 @@ impl History {
             .all(|(index, _, _)| settled.high(index) >= self.vv.high(index))
     }
 
+    /// Whether the newest origin of a group has written a record after this time.
+    pub fn has_written_after(&self, group: ServerId, time: Stamp) -> bool {
+        let last = self
+            .newest_origin(group)
+            .and_then(|it| self.last.get(it.at()));
+        last.is_some_and(|last| last.stamp > time)
+    }
+
     /// Returns the unsettled ones among the local origin and the newest origin of each member.
     pub fn unsettled_origins(&self, own: Option<OriginIndex>, members: &[ServerId]) -> Vec<Origin> {
         let newest = members

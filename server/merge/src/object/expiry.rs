@@ -16,6 +16,32 @@ impl Object {
     /// Returns the deadline after which the key can be swept, which may be [`NEVER`], or 0 if there is none.
     #[inline]
     pub fn deadline(&self) -> Stamp {
+        match self.only_deadline() {
+            Some(end) if !Deadline::of(end).is_repeated() => end,
+            _ => self.read_deadline(),
+        }
+    }
+
+    /// Returns the deadline in the TTL cell, or 0 if there is none, if nothing can be hidden until then.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a command asks several times")]
+    fn only_deadline(&self) -> Option<Stamp> {
+        match self.form() {
+            Form::Packed(bytes) => Some(packed::deadline(bytes)),
+            Form::Small(small) => Some(small.deadline()),
+            Form::General(general) => match (&general.types[..], &general.ttl[..]) {
+                ([only], []) if !only.naming.is_named() => Some(0),
+                ([only], [ttl]) if !only.naming.is_named() && ttl.span.is_none() => {
+                    Some(ttl.deadline)
+                }
+                _ => None,
+            },
+            Form::Counted(_) => None,
+        }
+    }
+
+    #[inline(never)]
+    fn read_deadline(&self) -> Stamp {
         if let Form::Counted(counted) = self.form() {
             return counted.deadline();
         }
@@ -45,6 +71,14 @@ impl Object {
     /// Returns the content that has expired at `now`, or lost.
     #[inline]
     pub fn hidden(&self, now: Stamp) -> Hidden {
+        match self.only_deadline() {
+            Some(end) if end == 0 || end >= now => Hidden::up_to(0),
+            _ => self.read_hidden(now),
+        }
+    }
+
+    #[inline(never)]
+    fn read_hidden(&self, now: Stamp) -> Hidden {
         match self.form() {
             Form::Counted(counted) if counted.is_intact(now) => return Hidden::up_to(0),
             Form::Counted(counted) => return Self::head_of(counted).hidden(now),

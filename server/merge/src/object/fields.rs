@@ -23,12 +23,15 @@ use crate::origin::Origins;
 use crate::stamp::{NEVER, Stamp, deadline_of_ms, ms_of, stamp_of_ms};
 use std::ops::Range;
 
+/// Stands for the stamp of the value, if a field had nothing but a sum of the origin that has set its expiry.
+pub(crate) const OWN_SUM: Stamp = 1;
+
 /// One write of the expiry of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FieldEnd {
     /// [`NEVER`] for the marker of `HPERSIST`.
     pub(crate) deadline: Stamp,
-    /// Stamp of the value that the writer had observed, or 0.
+    /// Stamp of the value that the writer had observed, [`OWN_SUM`], or 0.
     pub(crate) seen: Stamp,
     /// Time of its entry in the schedule.
     pub(crate) scheduled: Stamp,

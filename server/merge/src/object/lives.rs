@@ -282,6 +282,14 @@ impl General {
     /// Whether any write names a generation.
     #[inline]
     pub(crate) fn is_named(&self) -> bool {
+        match (&self.types[..], &self.ttl[..]) {
+            ([only], []) => only.naming.is_named(),
+            _ => self.has_any_name(),
+        }
+    }
+
+    #[inline(never)]
+    fn has_any_name(&self) -> bool {
         self.types.iter().any(|one| one.naming.is_named())
             || self.ttl.iter().any(|one| !one.span.is_none())
     }

@@ -187,16 +187,30 @@ impl<'a> Small<'a> {
         }
     }
 
-    /// Returns the write of the type cell, and the names.
     #[inline]
-    fn names(self) -> (Written, Names) {
-        let born = if self.0[2] & TYPE_DOT == 0 {
+    fn type_write(self) -> Written {
+        if self.0[2] & TYPE_DOT == 0 {
             self.leaf().base()
         } else {
             written_at(self.0, self.type_at())
-        };
-        let names = self.0.get(self.key_end() + 1..self.type_at());
-        (born, Names::read(born.1, names.unwrap_or_default()))
+        }
+    }
+
+    #[inline]
+    fn names(self) -> Names {
+        if self.is_named() {
+            self.read_names()
+        } else {
+            Names::default()
+        }
+    }
+
+    #[inline(never)]
+    fn read_names(self) -> Names {
+        Names::read(
+            self.type_write().1,
+            &self.0[self.key_end() + 1..self.type_at()],
+        )
     }
 
     #[inline]
@@ -252,13 +266,14 @@ impl<'a> Small<'a> {
         }
     }
 
+    #[inline]
     pub(crate) fn born(self) -> TypeDot {
-        let ((dot, stamp), names) = self.names();
+        let (dot, stamp) = self.type_write();
         TypeDot {
             kind: self.kind(),
             dot,
             stamp,
-            naming: names.naming,
+            naming: self.names().naming,
         }
     }
 
@@ -269,7 +284,7 @@ impl<'a> Small<'a> {
                 dot,
                 stamp,
                 deadline: self.deadline(),
-                span: self.names().1.ttl,
+                span: self.names().ttl,
             }
         })
     }
@@ -284,7 +299,8 @@ impl<'a> Small<'a> {
         }
     }
 
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "its callers need the same offsets")]
     pub(crate) fn leaf(self) -> Leaf<'a> {
         Leaf::new(&self.0[self.leaf_at()..])
     }

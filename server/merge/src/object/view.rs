@@ -18,7 +18,12 @@ use std::borrow::Cow;
 impl Object {
     /// Returns the visible type, or `None` if the key is not visible.
     pub fn kind(&self, now: Stamp, origins: &Origins) -> Option<Kind> {
-        let hide = &self.hidden(now);
+        self.kind_beside(&self.hidden(now), now, origins)
+    }
+
+    /// Like [`kind`](Self::kind), for a caller that knows what is hidden at `now`.
+    #[inline]
+    pub(crate) fn kind_beside(&self, hide: &Hidden, now: Stamp, origins: &Origins) -> Option<Kind> {
         if let Form::Small(small) = self.form()
             && hide.is_nothing()
         {
@@ -89,6 +94,9 @@ impl Object {
     /// Whether this origin created the key, with a record after `sequence`.
     #[inline]
     pub fn is_created_after(&self, origin: OriginIndex, sequence: u64) -> bool {
+        if let Some(only) = self.creation_if_small() {
+            return only.dot.origin == origin && only.created() > sequence;
+        }
         let mut creations = self.creations().peekable();
         creations.peek().is_some()
             && creations.all(|dot| dot.origin == origin && dot.sequence > sequence)
@@ -148,7 +156,7 @@ impl Object {
             Form::Counted(_) => kind != Kind::String,
             Form::Small(small) => small.kind() != kind,
             Form::General(general) => {
-                self.type_writes().any(|one| one.kind != kind)
+                (general.types.iter()).any(|one| one.kind != kind && !one.is_absence())
                     || general
                         .tables
                         .iter()
@@ -219,6 +227,10 @@ impl Object {
         origins: &Origins,
     ) -> Option<Cow<'a, [u8]>> {
         let value = self.element_after(kind, element, &self.hidden(now), origins);
+        if kind != Kind::Hash || value.is_none() || self.next_field_expiry() >= now {
+            return value;
+        }
+        let value = self.lasting_value(kind, element, now, origins).or(value);
         value.filter(|_| !self.has_expired(kind, element, now, origins))
     }
 
@@ -298,7 +310,11 @@ impl Object {
             .chain(filtered)
             .chain(text.map(|text| (&[][..], text)))
             .filter(move |(name, _)| !is_due || !self.has_expired(kind, name, now, origins))
-            .chain(live.map(|(name, value)| (name, Cow::Borrowed(value))));
+            .chain(live.map(|(name, value)| (name, Cow::Borrowed(value))))
+            .map(move |(name, value)| {
+                let lasting = is_due.then(|| self.lasting_value(kind, name, now, origins));
+                (name, lasting.flatten().unwrap_or(value))
+            });
         Walk::Computed(Box::new(elements))
     }
 
@@ -390,12 +406,18 @@ impl Object {
         if let Some(live) = self.few_live_fields(kind, now, origins) {
             let mut view = Table::new(kind);
             for (field, value) in live {
-                view.set_view(field, Some(value), origins);
+                let lasting = self.lasting_value(kind, field, now, origins);
+                view.set_view(field, lasting.as_deref().or(Some(value)), origins);
             }
             return Cow::Owned(view);
         }
         let mut view = self.view_after(kind, &self.hidden(now), origins);
         if self.has_field_expiry() {
+            for (_, field) in self.due_fields(now) {
+                if let Some(value) = self.lasting_value(kind, field, now, origins) {
+                    view.to_mut().set_view(field, Some(&value), origins);
+                }
+            }
             for field in self.expired(kind, now, origins) {
                 view.to_mut().set_view(field, None, origins);
             }

@@ -57,9 +57,15 @@ impl Object {
     /// Returns the generation that the elements of this type take as their stamp in the record `dot`, if any.
     #[inline]
     pub(crate) fn stamp_of_elements(&self, kind: Kind, dot: Dot) -> Option<Stamp> {
-        if !self.is_named() {
-            return None;
+        if self.is_named() {
+            self.generation_in(kind, dot)
+        } else {
+            None
         }
+    }
+
+    #[inline(never)]
+    fn generation_in(&self, kind: Kind, dot: Dot) -> Option<Stamp> {
         let mut own = self.type_cells().filter(|one| one.dot == dot);
         own.find_map(|one| one.stamp_of_elements(kind))
     }
@@ -150,6 +156,7 @@ impl Object {
     }
 
     /// Returns the creation of a collection that fits into one allocation.
+    #[inline]
     pub(crate) fn creation_if_small(&self) -> Option<TypeDot> {
         match self.form() {
             Form::Small(small) => Some(small.born()),
