@@ -115,8 +115,9 @@ pub(super) fn run(
     let start = reply.written().len();
     // A script without keys selects its slot again in each run.
     let slot = context.session.route.hash_slot;
+    let may_write = (steps.iter()).any(|it| it.spec.is_write() || it.spec.mode == Mode::Script);
     let (mut locks, written, outbox) = loop {
-        let locks = lock(server, &needs, context.turn)?;
+        let locks = lock(server, (&needs, may_write), context.turn)?;
         let ran = Locked::read_all(locks.iter().map(|(_, locked)| locked), |views| {
             if is_changed(server, watched, views) {
                 return Ok(None);
@@ -204,12 +205,15 @@ fn is_changed(server: &Server, watched: &Watches, views: &[LockedView<'_, '_>]) 
 /// Locks databases in order of their number.
 fn lock<'s>(
     server: &'s Arc<Server>,
-    needs: &Needs<'_>,
+    (needs, may_write): (&Needs<'_>, bool),
     turn: &Turn,
 ) -> Result<ByDatabase<Locked<'s>>, StoreError> {
     // Opening a database waits for a change of role, which waits for the stripes.
     for (number, _) in needs.0.iter() {
-        server.instance.prepare_write(database(server, number)?);
+        let database = database(server, number)?;
+        if may_write {
+            server.instance.prepare_write(database);
+        }
     }
     let mut locks = ByDatabase::default();
     for (number, need) in needs.0.iter() {

@@ -163,6 +163,7 @@ impl Scheduler<'_> {
             if swept.wrote {
                 server.instance.announce_log();
             }
+            *server.stats.expiry_waits_ms.lock() = self.sweeper.waits_ms(instance);
             self.is_expiry_behind = swept.is_behind;
             self.awaited.awaited.extend(swept.awaited);
         }

@@ -6,6 +6,7 @@
 mod absence;
 mod pass;
 mod replicas;
+mod waits;
 
 use super::upkeep::checkpoint;
 use crate::notify::keyspace_events::Notifier;
@@ -14,7 +15,7 @@ use absence::Absence;
 pub use pass::SweepResult;
 use pass::{ExpiryPass, ReplicaSilence};
 use replicas::ReplicaRecords;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_instance::Instance;
@@ -23,6 +24,7 @@ use tandem_merge::Origin;
 use tandem_proto::{ServerId, StoredDatabase};
 use tandem_replication::Links;
 use tandem_store::{Database, Lsn};
+use waits::Waits;
 
 /// Intervals at which expired keys that could not be removed are checked again: the first applies after other members
 /// have made progress, the second in any case.
@@ -45,6 +47,7 @@ pub struct Sweeper {
     unsettled: HashMap<StoredDatabase, Vec<(Origin, Instant)>>,
     /// Databases with keys that wait for the replicas, whose pings do not count as news.
     awaiting_replicas: BTreeSet<StoredDatabase>,
+    waits: Waits,
 }
 
 impl Sweeper {
@@ -138,16 +141,20 @@ impl Sweeper {
                     );
                 }
             }
+            let mut others = pass.members;
+            others.retain(|it| pass.is_writer && *it != meta.server_id);
+            self.waits.update(database, &others, expired.oldest_wait);
             if expired.awaits_replicas {
                 self.awaiting_replicas.insert(database.number);
             }
-            swept.expired += expired.expired;
-            swept.expired_fields += expired.expired_fields;
-            swept.awaited.extend(expired.awaited);
-            swept.wrote |= expired.wrote;
-            swept.is_behind |= expired.is_behind;
+            swept.add(expired);
         }
         swept
+    }
+
+    /// Returns the other masters for which keys wait, each with the milliseconds of the longest wait.
+    pub(super) fn waits_ms(&self, instance: &Instance) -> BTreeMap<ServerId, u64> {
+        self.waits.ages_ms(instance.clock.now())
     }
 
     /// Schedules the expired keys that could not be removed for another check, if that may help.

@@ -4,7 +4,10 @@
 use super::commands::{CommandStats, Latencies};
 use super::hotkeys::Hotkeys;
 use super::saves::Saves;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tandem_lock::{Mutex, order};
+use tandem_proto::ServerId;
 use tandem_proto::command::{CommandSpec, Flags};
 
 /// Number of log lines that could not be written.
@@ -86,6 +89,8 @@ pub struct Stats {
     pub expired: AtomicU64,
     /// Expired fields of hashes that were removed.
     pub expired_fields: AtomicU64,
+    /// The other masters for which expired or deleted keys wait, with the longest wait.
+    pub expiry_waits_ms: Mutex<BTreeMap<ServerId, u64>, order::Innermost>,
     /// Objects that were unloaded from memory. They remain on disk.
     pub unloaded: AtomicU64,
     /// Keys that a cache has removed to make room.

@@ -214,3 +214,44 @@ fn counters_do_not_grow_with_the_starts_of_a_master() {
             .expect(&[("GET k", &total), ("HGET h f", &total)]);
     }
 }
+
+#[test]
+fn each_sum_of_a_field_that_both_masters_created_has_its_own_expiry() {
+    let (mut one, mut two) = pair(&[]);
+    let count = |field, by, ms| {
+        let expire = format!("redis.call('HPEXPIRE','limits',{ms},'FIELDS',1,'{field}')");
+        format!("EVAL redis.call('HINCRBY','limits','{field}',{by});{expire} 0")
+    };
+    one.client().line(&count("shared", 30, 900_000));
+    converged(&one, &two);
+    let first = [count("apart", 30, 3_000), count("shared", 1, 3_000)];
+    let second = [count("apart", 2, 900_000), count("shared", 2, 900_000)];
+    let [first, second] = [&first, &second].map(|it| it.each_ref().map(String::as_str));
+    write_apart(&mut one, &mut two, &first, &second);
+    converged(&one, &two);
+    for site in [&one, &two] {
+        until("the first window has ended", || {
+            site.client().line("HGET limits apart") == "2"
+        });
+        site.client().expect(&[("HVALS limits", "[33 2]")]);
+    }
+    one.client().expect(&[("HINCRBY limits apart 1", "3")]);
+    converged(&one, &two);
+    two.client()
+        .expect(&[("HMGET limits apart shared", "[3 33]")]);
+}
+
+#[test]
+fn info_names_the_master_for_which_a_removal_waits() {
+    let (one, mut two) = pair(&[]);
+    one.client().ok(&["SET", "k", "v"]);
+    converged(&one, &two);
+    two.end();
+    one.client().expect(&[("DEL k", "1")]);
+    one.client()
+        .wait_for_info("everything", "expiry_waits_for", "2");
+    assert!(one.number("everything", "expiry_wait_ms") > 5_000);
+    two.begin();
+    one.client()
+        .wait_for_info("everything", "expiry_wait_ms", "0");
+}

@@ -51,6 +51,23 @@ pub struct SweepResult {
     pub is_behind: bool,
     /// Whether a key waits only for a message from each replica.
     pub(super) awaits_replicas: bool,
+    /// The earliest expiry or removal that has to wait for a confirmation.
+    pub(super) oldest_wait: Option<Stamp>,
+}
+
+impl SweepResult {
+    /// Adds the result of one database.
+    pub(super) fn add(&mut self, other: Self) {
+        self.expired += other.expired;
+        self.expired_fields += other.expired_fields;
+        self.awaited.extend(other.awaited);
+        self.wrote |= other.wrote;
+        self.is_behind |= other.is_behind;
+    }
+
+    fn note_wait(&mut self, since: Stamp) {
+        self.oldest_wait = Some(self.oldest_wait.map_or(since, |it| it.min(since)));
+    }
 }
 
 /// The silence of this writer's replicas, one of which may have been promoted meanwhile.
@@ -202,8 +219,9 @@ impl ExpiryPass<'_> {
                             let key = &ended.key;
                             keys.push(Due { key, has_rivals });
                         }
-                    } else if self.passed_ms(ended.end) > AWAY_MS {
-                        stays.push(&ended.key);
+                    } else {
+                        swept.note_wait(ended.end);
+                        stays.extend((self.passed_ms(ended.end) > AWAY_MS).then_some(&ended.key));
                     }
                 }
             }

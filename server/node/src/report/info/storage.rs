@@ -37,6 +37,10 @@ pub(super) fn about(server: &Server, out: &mut String) {
     let now = instance.clock.now();
     let lag = databases().map(|it| it.expiry_lag(now).as_millis()).max();
     field(out, "expiry_lag_ms", lag.unwrap_or(0));
+    let waits = server.stats.expiry_waits_ms.lock().clone();
+    let masters: Vec<_> = waits.keys().map(ToString::to_string).collect();
+    field(out, "expiry_waits_for", masters.join(","));
+    field(out, "expiry_wait_ms", waits.values().max().unwrap_or(&0));
     about_audits(server, out);
 }
 

@@ -17,6 +17,9 @@ impl ExpiryPass<'_> {
             return Ok(());
         }
         let (due, waiting) = self.partition(keys, swept);
+        for key in waiting.iter().filter(|it| it.time > 0) {
+            swept.note_wait(key.time);
+        }
         self.database.keep(waiting.iter().map(|it| &it.key[..]));
         let mut batches = due.chunks(BATCH_KEYS);
         batches.try_for_each(|batch| self.settle_batch(batch, swept))

@@ -65,6 +65,7 @@ impl ExpiryPass<'_> {
         drop(locked);
         if let Some(due) = &fields.postponed {
             self.database.keep_fields(key);
+            swept.note_wait(due.end);
             swept.awaits_replicas |= self.awaits_replica(due);
             let commit = self.database.commit();
             if self.has_other_members() && self.sweep_of(&commit).owes_heartbeat(&due.expired()) {
