@@ -12,9 +12,11 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.resource }} does not accept writes'
           description: 'No primary accepts writes. `kubectl tandem explain` shows why and what to do.'
           runbook_url: 'RUNBOOKS#tandemnotwritable'
+      # An operator that loses its Lease drops the series, which must not restart the wait.
       - alert: TandemDegraded
         expr: >-
-          max by (namespace, resource) (tandem_operator_topology_ready) == 0
+          (max by (namespace, resource) (tandem_operator_topology_ready)
+          or max by (namespace, resource) (last_over_time(tandem_operator_topology_ready[3m]))) == 0
         for: 10m
         labels:
           severity: warning
@@ -305,11 +307,12 @@ groups:
       - alert: TandemOperatorDown
         expr: >-
           (sum(tandem_operator_leader) or vector(0)) < 1
+          or changes((sum(tandem_operator_leader) or vector(0))[15m:15s]) > 6
         for: 2m
         labels:
           severity: critical
         annotations:
-          summary: 'the Tandem operator is not running'
+          summary: 'the Tandem operator is not running, or keeps losing its Lease'
           description: 'Clients are still served, but no Service moves, and only quorums that elect fail over.'
           runbook_url: 'RUNBOOKS#tandemoperatordown'
       - alert: TandemOperatorErrors

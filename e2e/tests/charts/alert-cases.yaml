@@ -15,6 +15,13 @@
   silent: 9m
   fires: 10m
   labels: '{namespace="shop", resource="bad"}'
+- alert: TandemDegraded # the leader changes
+  series:
+    'tandem_operator_topology_ready{namespace="shop", resource="bad", pod="one"}': 0+0x4 stale
+    'tandem_operator_topology_ready{namespace="shop", resource="bad", pod="two"}': _x7 0+0x20
+  silent: 9m
+  fires: 10m
+  labels: '{namespace="shop", resource="bad"}'
 - alert: TandemPairCut
   series:
     'tandem_link_state{namespace="shop", pod="bad", kind="peer", state="connecting"}': 1x30
@@ -239,6 +246,12 @@
     'tandem_operator_leader{pod="one"}': 1x5 stale
   silent: 7m
   fires: 8m
+  labels: '{}'
+- alert: TandemOperatorDown # it keeps losing its Lease
+  series:
+    'tandem_operator_leader{pod="one"}': 1 1 0 1 1 0 1 1 0 1 1 0 1 1 0 1
+  silent: 8m
+  fires: 14m
   labels: '{}'
 - alert: TandemOperatorErrors
   series:

@@ -207,7 +207,7 @@ impl FailoverReport {
             FailoverKind::First => {
                 format!("{new} is the first primary of group {slot}, epoch {epoch}.")
             }
-            FailoverKind::Failover => {
+            FailoverKind::Failover if start.old.as_ref() != Some(new) => {
                 format!(
                     "{new} replaces {old} as the primary of group {slot}, epoch {epoch}. Cause: {why}."
                 )
@@ -217,7 +217,7 @@ impl FailoverReport {
                     "Switchover of group {slot} from {old} to {new}, epoch {epoch}. Cause: {why}."
                 )
             }
-            FailoverKind::Resume => {
+            FailoverKind::Resume | FailoverKind::Failover => {
                 format!("{new} is the primary of group {slot} again, epoch {epoch}. Cause: {why}.")
             }
         };
@@ -253,6 +253,13 @@ impl FailoverReport {
             known_missing_records,
             unseen_ms,
         } = self.start.loss;
+        let since = rfc3339(self.lost_at_ms.saturating_sub(unseen_ms));
+        if self.start.cause == Some(Cause::VolumesLost) {
+            return Some(match unseen_ms {
+                0 => "Writes that no other master had received are lost.".to_owned(),
+                _ => format!("Writes since {since} may be lost."),
+            });
+        }
         let old = self.start.old.as_ref()?;
         if self.start.kind != FailoverKind::Failover || self.start.loss == Loss::default() {
             return None;
@@ -263,10 +270,16 @@ impl FailoverReport {
             let sure = sure.map_or("", |_| "Nothing is missing: ");
             return Some(format!("{sure}the last writes of {old} were merged."));
         }
+        // A primary that is only silent may go on taking writes, for as long as any client reaches it.
+        let period = if self.start.cause.as_ref().is_some_and(Cause::is_silence) {
+            format!("since {since}")
+        } else {
+            format!("of the last {unseen_ms} ms")
+        };
         let what = match known_missing_records {
-            0 => format!("Writes of the last {unseen_ms} ms"),
-            1 => format!("1 record and writes of the last {unseen_ms} ms"),
-            records => format!("{records} records and writes of the last {unseen_ms} ms"),
+            0 => format!("Writes {period}"),
+            1 => format!("1 record and writes {period}"),
+            records => format!("{records} records and writes {period}"),
         };
         Some(if self.reached(Phase::TailLost).is_some() {
             format!("{what} may be lost: {old} came back without its volume.")

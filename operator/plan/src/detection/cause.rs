@@ -44,6 +44,8 @@ pub enum Cause {
     Elected,
     /// The primary stays, and gets new voters in place of a majority that has lost its volumes.
     VotersLost,
+    /// The group starts again without any of its data.
+    VolumesLost,
     /// The primary stays, and moves past an epoch that the claim or an instance has reached without it.
     EpochUsed,
     /// The primary stays, and begins an epoch in the other mode.
@@ -92,6 +94,7 @@ impl std::fmt::Display for Cause {
             Self::Resigned => f.write_str("restarted or stepped down"),
             Self::Elected => f.write_str("the voters held an election"),
             Self::VotersLost => f.write_str("most of its voters have lost their volumes"),
+            Self::VolumesLost => f.write_str("the group has lost all its volumes"),
             Self::EpochUsed => f.write_str("a later epoch was in use before"),
             Self::ModeChanged => f.write_str(
                 "spec.sync.mode, or its default for this number of replicas, has changed",

@@ -299,6 +299,7 @@ fn choose_master(
     let is_complete = |name: &InstanceName| {
         let both = observed.fresh_status(name, &fleet.timing).zip(successor);
         both.is_none_or(|(status, successor)| status.has_writes_of(successor))
+            && !current.is_some_and(|it| may_lag_behind_group(name, it, fleet, groups, observed))
     };
     let complete = writing().filter(|name| is_complete(name));
     // A new quorum accepts writes once its voters follow. The first master to get there takes `-rw`, and keeps it.
@@ -317,6 +318,33 @@ fn choose_master(
         .or_else(|| reading().find(|name| Some(*name) == current))
         .or_else(|| reading().find(|name| !is_premature(name)))
         .cloned()
+}
+
+/// Whether a master may lack writes of the group of `holder`, for which no promotion has begun yet. A new operator sees
+/// the other masters before it has heard, or given up, the instances of that group.
+fn may_lag_behind_group(
+    master: &InstanceName,
+    holder: &InstanceName,
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    observed: &Observed,
+) -> bool {
+    let group = groups.iter().find(|it| it.participants.contains(holder));
+    let is_undecided = |group: &&GroupState<'_>| {
+        matches!(
+            group.decision.state,
+            State::Assembling { .. } | State::Suspect { .. }
+        ) && group.decision.blocked.is_none()
+    };
+    let status = observed.fresh_status(master, &fleet.timing);
+    let Some((group, status)) = group.filter(is_undecided).zip(status) else {
+        return false;
+    };
+    let mut replicas = group.participants.iter().filter(|it| *it != holder);
+    replicas.any(|name| match observed.fresh_status(name, &fleet.timing) {
+        Some(replica) => replica.eligible && !status.has_writes_of(replica),
+        None => awaits_first_answer(name, fleet, observed),
+    })
 }
 
 fn is_electing(state: &GroupState<'_>) -> bool {

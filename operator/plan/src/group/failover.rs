@@ -103,9 +103,43 @@ pub(super) fn elect_primary(
         vacancy.old.clone_from(&new.from);
     }
     let mut start = failover_start(group, claim, &new, vacancy, election.candidates, observed);
+    if claim.is_some() {
+        note_lost_volumes(&mut start, group, observed);
+    }
     let cut_off_ms = claim.and_then(|claim| without_majority_ms(claim, observed, clock));
     start.lost_ms_ago = start.lost_ms_ago.max(cut_off_ms.unwrap_or(0));
     open_epoch(group, claim, new, start, observed, clock)
+}
+
+/// Makes a promotion a failure if the new primary is empty, although other groups have writes of its own.
+fn note_lost_volumes(start: &mut FailoverStart, group: Group<'_>, observed: &Observed) {
+    let is_empty =
+        |it: &InstanceStatus| !it.hub && it.epoch == Epoch::NONE && total_records(it) == 0;
+    let others = observed
+        .instances
+        .iter()
+        .filter(|(name, _)| !group.instances.contains(name));
+    let answers = others.filter_map(|(_, seen)| seen.answer.as_ref());
+    if !observed.last_status(&start.new).is_some_and(is_empty)
+        || answers
+            .clone()
+            .all(|it| records_from(&it.status, group.server_id) == 0)
+        || matches!(start.cause, Some(Cause::NotOpened { .. }))
+    {
+        return;
+    }
+    let held_ms_ago = answers.filter_map(|answer| {
+        let mut lags = answer.status.sites.groups.iter();
+        Some(lags.find(|it| it.server_id == group.server_id)?.lag_ms? + answer.age_ms)
+    });
+    start.kind = FailoverKind::Failover;
+    start.cause = Some(Cause::VolumesLost);
+    start.loss = Loss {
+        known_missing_records: 0,
+        unseen_ms: held_ms_ago
+            .min()
+            .map_or(0, |it| it.saturating_sub(start.lost_ms_ago).max(1)),
+    };
 }
 
 /// Returns what would block a failover if the holder of the claim crashed now.

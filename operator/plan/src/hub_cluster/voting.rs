@@ -14,7 +14,7 @@ use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus};
 use crate::claim::Claim;
 use crate::electorate::Electorate;
 use crate::fleet::{Fleet, GroupKind, GroupSpec};
-use crate::observed::Observed;
+use crate::observed::{InstanceObservation, Observed};
 use crate::timing::Timing;
 
 /// Returns the fleet with its hub in Async mode, unless the hub can work as a quorum.
@@ -66,7 +66,11 @@ fn keeps_majority(
     let counts = |id: &InstanceId| {
         let Some((name, status)) = answer_of(id) else {
             let mut leaders = answers.iter().filter_map(|(_, it)| it.leader());
-            return leaders.any(|it| it.in_sync.contains(id));
+            let seen = electorate
+                .name_of(id)
+                .and_then(|it| observed.instances.get(it));
+            return leaders.any(|it| it.in_sync.contains(id))
+                || seen.is_some_and(|it| is_merely_unasked(it, id));
         };
         let is_stuck = status.quorum.as_ref().is_some_and(|it| {
             (it.is_doubtful && !do_all_answer) || it.unheard_ms.min(claim_age_ms) >= election_ms_max
@@ -74,6 +78,16 @@ fn keeps_majority(
         can_vote(name, observed, timing) && !is_stuck
     };
     answers.is_empty() || electorate.voters().has_majorities(counts)
+}
+
+/// Whether a voter has answered its last probe. If that is long ago, the operator is slow, and not the voter.
+fn is_merely_unasked(seen: &InstanceObservation, id: &InstanceId) -> bool {
+    seen.missed_probes == 0
+        && !seen.is_gone()
+        && seen.has_answered()
+        && seen
+            .last_status()
+            .is_some_and(|it| it.instance_id == *id && it.eligible)
 }
 
 /// Whether an instance answers, has all data, and can store further records.

@@ -152,7 +152,7 @@ fn a_hang_is_confirmed_by_the_replica_and_reported_with_all_witnesses() {
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
-        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the primary of group a, epoch 2. Cause: no answer for 650 ms. Writes of the last 650 ms may be missing until the volume of dm-a-0 is back.
+        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the primary of group a, epoch 2. Cause: no answer for 650 ms. Writes since 1970-01-12T13:46:38.700Z may be missing until the volume of dm-a-0 is back.
         event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-0
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         requeue after 1000 ms

@@ -322,7 +322,7 @@ fn a_group_with_only_new_disks_gets_a_primary_although_only_its_peer_has_data() 
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-0
         service dm-rw -> dm-b-0
-        event Normal PrimaryResumes: dm-a-0 is the primary of group a again, epoch 2. Cause: restarted.
+        event Warning FailoverStarted: dm-a-0 is the primary of group a again, epoch 2. Cause: the group has lost all its volumes. Writes that no other master had received are lost.
         requeue after 1000 ms
     "#]]
     .assert_eq(&text_of(

@@ -109,3 +109,9 @@ fn the_last_replica_of_a_hub_is_promoted_without_a_majority() {
     let plan = quorum([SILENT, SILENT, UNHEARD], 3);
     assert_eq!(next_claim(&plan), Some(("shop-hub-2", false)), "{plan}");
 }
+
+#[test]
+fn a_hub_stays_a_quorum_while_a_slow_operator_has_not_asked_its_replicas() {
+    let plan = quorum(["", ", age: 5000", ", age: 5000"], 1);
+    assert_eq!(next_claim(&plan), None, "{plan}");
+}

@@ -145,6 +145,24 @@ fn after_a_crash_clients_wait_for_the_replica_if_the_other_master_is_behind() {
 }
 
 #[test]
+fn a_new_operator_waits_for_the_replica_if_the_other_master_is_behind() {
+    let unheard = ", never_answered: true, predates_operator: true, running: 100, missed: 1";
+    let moves = |holder: &str, replica: &str, records: u64| {
+        let fields = [
+            holder.to_owned(),
+            format!(", contact: 5000, holds: {{1: 9}}{FORWARDS}{replica}"),
+            format!(", contact: 5000, holds: {{1: {records}}}{FORWARDS}"),
+            format!(", holds: {{1: {records}}}{FORWARDS}"),
+        ];
+        let plan = plan_of(&pair(HEALTHY_PAIR, fields));
+        steps(&plan).contains(&"take -rw: dm-b-0".to_owned()) || target(&plan, "dm-rw") == "dm-b-0"
+    };
+    assert!(moves(unheard, "", 9));
+    assert!(!moves(unheard, "", 4));
+    assert!(!moves(unheard, unheard, 4));
+}
+
+#[test]
 fn a_fenced_master_without_replicas_keeps_running_while_the_other_cannot_catch_up() {
     let plan = plan_of(&format!(
         "
