@@ -171,7 +171,7 @@ impl Origins {
     }
 
     /// Whether all origins have the same server id.
-    pub(crate) fn has_one_group(&self) -> bool {
+    pub fn has_one_group(&self) -> bool {
         let mut groups = self.index.keys().map(|origin| origin.server_id);
         let first = groups.next();
         groups.next_back().is_none_or(|last| Some(last) == first)

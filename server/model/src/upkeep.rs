@@ -3,9 +3,7 @@
 use crate::{Record, Site};
 use tandem_merge::draft::direct;
 use tandem_merge::history::{Expired, Sweep};
-use tandem_merge::{
-    Author, Concurrency, EffectReader, EffectWriter, Lapse, Object, Stamp, VersionVector,
-};
+use tandem_merge::{Author, Concurrency, EffectWriter, Lapse, Object, Stamp, VersionVector};
 
 impl Site {
     /// Commits what `write` does to a key. Returns whether it did anything. The site must have an origin.
@@ -45,11 +43,9 @@ impl Site {
         let Some(seen) = self.data.history.context_if_next(&header) else {
             return;
         };
-        let mut reader = EffectReader::new(&record.effects);
-        while let Some(effect) = reader.next_effect().expect("effects of a draft decode") {
-            if let Some((key, lapse)) = effect.key().zip(Lapse::in_effect(&effect)) {
-                self.restore(key, lapse, &seen, now);
-            }
+        let lapses = Lapse::in_record(&record.effects, header.stamp);
+        for (key, lapse) in lapses.expect("effects of a draft decode") {
+            self.restore(key, lapse, &seen, now);
         }
     }
 

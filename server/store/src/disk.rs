@@ -181,6 +181,7 @@ fn create_empty(path: &Path) -> io::Result<Arc<dyn DiskFile>> {
 
 /// Writes new files in one directory, and syncs them and it at the same time.
 fn write_together(paths: &[PathBuf], bytes: &[u8]) -> io::Result<()> {
+    static CREW: LazyLock<Crew> = LazyLock::new(|| Crew::new("tandem-sync", 3));
     let mut files = Vec::new();
     for path in paths {
         let mut file = create_private(path)?;
@@ -189,7 +190,6 @@ fn write_together(paths: &[PathBuf], bytes: &[u8]) -> io::Result<()> {
     }
     let directory = paths.first().and_then(|it| it.parent());
     files.extend(directory.map(File::open).transpose()?);
-    static CREW: LazyLock<Crew> = LazyLock::new(|| Crew::new("tandem-sync", 3));
     CREW.map(&files, File::sync_all).into_iter().collect()
 }
 

@@ -45,7 +45,8 @@ impl<'a> Author<'a> {
     }
 
     /// Returns the hidden content of the key, and its visible type.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "its result then stays in registers")]
     pub(super) fn look(self) -> (Hidden, Option<Kind>) {
         let Some(object) = self.object else {
             return (Hidden::default(), None);

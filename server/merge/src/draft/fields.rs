@@ -7,9 +7,9 @@ use crate::deadline::Deadline;
 use crate::effect::Kind;
 use crate::hidden::NOTHING;
 use crate::object::Object;
-use crate::object::fields::{FieldEnd, OWN_SUM, expiry_name, requested, schedule_name};
+use crate::object::fields::{FieldEnd, expiry_name, requested, schedule_name};
 use crate::origin::Origins;
-use crate::stamp::{NEVER, Stamp};
+use crate::stamp::{NEVER, Stamp, ms_of};
 
 impl Draft<'_> {
     /// Returns the deadline of a visible field.
@@ -192,20 +192,26 @@ impl Pending<'_> {
         self.remove(Kind::FieldExpiry, &schedule_name(at, field), origins);
     }
 
-    /// Whether a field is a counter of the local origin alone, to which other masters may be adding unseen.
-    fn is_own_sum(&self, field: &[u8], origins: &Origins) -> bool {
+    /// Returns the [birth](FieldEnd::birth_ms) for the next expiry of a field without a stored value.
+    fn birth_ms(&self, field: &[u8], origins: &Origins) -> u64 {
         let touched = self.touched(Kind::Hash, field);
-        let Some(own) = self
-            .creator
-            .filter(|_| touched.is_none_or(|it| it.put.is_none()))
-        else {
-            return false;
+        let is_counter = touched.is_none_or(|it| it.put.is_none());
+        let Some(own) = self.creator.filter(|_| is_counter) else {
+            return 0;
         };
         let base = self.base_of(Kind::Hash);
-        base.filter(|_| touched.is_none_or(|it| !it.replaced))
-            .is_none_or(|base| {
+        let Some(base) = base.filter(|_| touched.is_none_or(|it| !it.replaced)) else {
+            return ms_of(self.now);
+        };
+        let ends = base.field_ends(field, origins).into_iter();
+        let lasting = ends.filter(|(_, end)| end.deadline >= self.now);
+        lasting
+            .map(|(_, end)| end.birth_ms())
+            .min()
+            .unwrap_or_else(|| {
                 let cell = base.cell(Kind::Hash, field, origins);
-                cell.live_entries(&self.hide).all(|(whose, _)| whose == own)
+                let is_own = cell.live_entries(&self.hide).all(|(whose, _)| whose == own);
+                if is_own { ms_of(self.now) } else { 0 }
             })
     }
 
@@ -218,11 +224,7 @@ impl Pending<'_> {
             Some(base) if is_kept => base.field_write(field, &self.hide, origins),
             _ => None,
         };
-        let seen = match value {
-            Some(value) => value.stamp,
-            None if self.is_own_sum(field, origins) => OWN_SUM,
-            None => 0,
-        };
+        let seen = value.map_or_else(|| self.birth_ms(field, origins), |value| value.stamp);
         let end = FieldEnd::new(deadline, seen, self.now);
         self.put(
             Kind::FieldExpiry,

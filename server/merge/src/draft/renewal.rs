@@ -6,18 +6,22 @@
 
 use super::author::Author;
 use super::naming::Touch;
+use super::{Draft, Objects};
 use crate::cell::Cell;
 use crate::cell::counter::Entry;
-use crate::effect::{CellId, Effect, EffectWriter, Kind, Watermarks};
+use crate::codec::DecodeError;
+use crate::effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Watermarks};
 use crate::generation::{Naming, Span};
 use crate::hidden::Hidden;
-use crate::object::{Object, Observed};
+use crate::object::fields::{FieldEnd, is_marker_time, requested, scheduled};
+use crate::object::{Current, Object, Observed, TtlDot};
 use crate::origin::{Dot, OriginIndex};
 use crate::position;
 use crate::record::RECORD_BYTES_MAX;
 use crate::rules::{Rule, off};
 use crate::stamp::{Stamp, ms_of};
 use crate::vv::VersionVector;
+use std::collections::BTreeMap;
 
 /// Size of the effects at which a restoration continues in another record.
 const PART_BYTES: usize = RECORD_BYTES_MAX / 2;
@@ -30,12 +34,57 @@ pub struct Lapse<'a> {
     end: Stamp,
     /// The state that has brought the news. Its source may have heard of the renewal after the removal.
     state: Option<&'a Object>,
+    /// The field of a hash, if only that has expired.
+    field: Option<&'a [u8]>,
 }
 
 impl<'a> Lapse<'a> {
-    /// Returns the lapse that an effect reports.
+    /// Returns the lapses that the effects of a record report, each with its key. Those of fields show only by the
+    /// `stamp` of the record.
+    pub fn in_record(
+        effects: &'a [u8],
+        stamp: Stamp,
+    ) -> Result<Vec<(&'a [u8], Self)>, DecodeError> {
+        let mut reader = EffectReader::new(effects);
+        let (mut lapses, mut passed) = (Vec::new(), BTreeMap::new());
+        while let Some(effect) = reader.next_effect()? {
+            match effect {
+                Effect::Remove { key, .. }
+                    if let Some((end, field)) = passed_field(&effect, stamp) =>
+                {
+                    passed.insert((key, field), end);
+                }
+                // An increment has begun the field again.
+                Effect::Add {
+                    key,
+                    kind: Kind::Hash,
+                    element,
+                    start: 0,
+                    ..
+                } if let Some(end) = passed.get(&(key, element)) => {
+                    let lapse = Self {
+                        generations: Span::NONE,
+                        end: *end,
+                        state: None,
+                        field: Some(element),
+                    };
+                    lapses.push((key, lapse));
+                }
+                _ => lapses.extend(effect.key().zip(Self::in_effect(&effect))),
+            }
+        }
+        Ok(lapses)
+    }
+
+    /// Whether an effect of a record with this stamp may belong to a lapse.
     #[inline]
-    pub fn in_effect(effect: &Effect<'_>) -> Option<Self> {
+    pub fn may_show_in(effect: &Effect<'_>, stamp: Stamp) -> bool {
+        Self::in_effect(effect).is_some() || passed_field(effect, stamp).is_some()
+    }
+
+    /// Returns the lapse of a key that an effect reports.
+    #[inline]
+    fn in_effect(effect: &Effect<'_>) -> Option<Self> {
         let (generations, end) = match *effect {
             Effect::Expire { end, .. } => (Span::up_to(end), end),
             Effect::Put {
@@ -49,6 +98,7 @@ impl<'a> Lapse<'a> {
             generations,
             end,
             state: None,
+            field: None,
         })
     }
 
@@ -60,6 +110,7 @@ impl<'a> Lapse<'a> {
             generations,
             end: 0,
             state: Some(object),
+            field: None,
         })
     }
 
@@ -74,6 +125,10 @@ impl<'a> Lapse<'a> {
         is_newer: impl Fn(&[u8]) -> bool,
         out: &mut EffectWriter,
     ) {
+        if let Some(field) = self.field {
+            self.restore_field(field, author, seen, out);
+            return;
+        }
         let Author { now, origins, .. } = author;
         let Some((object, kind)) = self.renewed(author, seen) else {
             return;
@@ -121,22 +176,82 @@ impl<'a> Lapse<'a> {
         }
     }
 
+    /// Writes a field again with its expiry, if it lasts by one of the local group that the other master has missed.
+    fn restore_field(
+        self,
+        field: &[u8],
+        author: Author<'_>,
+        seen: &VersionVector,
+        out: &mut EffectWriter,
+    ) -> Option<()> {
+        let Author { now, origins, .. } = author;
+        let object = author.object.filter(|_| !off(Rule::Restoration))?;
+        let value = object.element(Kind::Hash, field, now, origins)?;
+        let deadline = object.field_end(field, now, origins)?;
+        let lasting = object.lasting_sums(Kind::Hash, field, now, origins);
+        let cell = lasting.unwrap_or_else(|| object.cell(Kind::Hash, field, origins));
+        let group = origins.named(author.own?).server_id;
+        let is_renewal = |(dot, end): &(Dot, FieldEnd)| {
+            origins.named(dot.origin).server_id == group
+                && !seen.covers(*dot)
+                && end.deadline >= now
+                && ms_of(end.deadline) > ms_of(self.end)
+                && (!cell.dots.is_empty() || (1..ms_of(self.end)).contains(&end.birth_ms()))
+        };
+        let is_renewed = object.field_ends(field, origins).iter().any(is_renewal);
+        (is_renewed && is_taken(&cell, &object.hidden(now), seen, &Cell::default()))
+            .then_some(())?;
+        let objects = Only(object);
+        let mut draft = Draft::new(&objects, origins, author.own, now);
+        draft.set_concurrency(author.concurrency);
+        draft.put(object.key(), Kind::Hash, field, &value);
+        draft.expire_field(object.key(), field, requested(deadline));
+        draft.finish(out);
+        Some(())
+    }
+
     /// Returns the key and its type, if it lasts by a TTL of the local group that the other master has missed.
     fn renewed<'o>(self, author: Author<'o>, seen: &VersionVector) -> Option<(&'o Object, Kind)> {
         let Author { now, origins, .. } = author;
         let object = author.object.filter(|_| !off(Rule::Restoration))?;
         let kind = object.kind(now, origins)?;
-        let span = object.current(kind, now)?.span;
+        let Current { span, write, .. } = object.current(kind, now)?;
+        // The TTL of a generation that the other master has never seen renews nothing.
+        let is_unseen = write.created() > seen.high(write.dot.origin) && self.state.is_none();
+        let is_of_new_key = |ttl: &TtlDot| is_unseen && ttl.span == Span::of(write.stamp);
         let group = origins.named(author.own?).server_id;
         let is_renewed = object.ttl_writes().any(|ttl| {
             origins.named(ttl.dot.origin).server_id == group
                 && (self.state.is_some() || !seen.covers(ttl.dot))
+                && !is_of_new_key(&ttl)
                 && ttl.applies_to(span)
                 && ttl.applies_to(self.generations)
                 && ttl.deadline >= now
                 && ms_of(ttl.deadline) > ms_of(self.end)
         });
         (is_renewed && span.meets(self.generations)).then_some((object, kind))
+    }
+}
+
+/// Returns the deadline and the field, if an effect takes a deadline from the schedule that has passed at `stamp`.
+#[inline]
+fn passed_field<'e>(effect: &Effect<'e>, stamp: Stamp) -> Option<(Stamp, &'e [u8])> {
+    let Effect::Remove {
+        cell: CellId::Element(Kind::FieldExpiry, name),
+        ..
+    } = *effect
+    else {
+        return None;
+    };
+    Some(scheduled(name)).filter(|(end, _)| *end < stamp && !is_marker_time(*end))
+}
+
+/// The one object of a draft.
+struct Only<'o>(&'o Object);
+
+impl Objects for Only<'_> {
+    fn object(&self, key: &[u8]) -> Option<&Object> {
+        Some(self.0).filter(|it| it.key() == key)
     }
 }
 

@@ -69,7 +69,8 @@ impl Object {
     }
 
     /// Returns the content that has expired at `now`, or lost.
-    #[inline]
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a command asks several times")]
     pub fn hidden(&self, now: Stamp) -> Hidden {
         match self.only_deadline() {
             Some(end) if end == 0 || end >= now => Hidden::up_to(0),

@@ -1,11 +1,11 @@
-//! The sums of a hash field that several masters have created by increments, each without the others (merge-model.md,
-//! rule 20). They are read together, but each expires by the deadline that its own master has set.
+//! The sums of a hash field that masters have created by increments, each without the other (merge-model.md, rule 20).
+//! Their expiries have different births. They are read together, but each expires by the deadline of its own master.
 
 use super::Object;
-use super::fields::{FieldEnd, OWN_SUM, expiry_name};
+use super::fields::{FieldEnd, expiry_name};
 use crate::cell::Cell;
 use crate::effect::Kind;
-use crate::origin::{OriginIndex, Origins};
+use crate::origin::{Dot, OriginIndex, Origins};
 use crate::stamp::Stamp;
 use smallvec::SmallVec;
 use std::borrow::Cow;
@@ -35,19 +35,36 @@ impl Object {
         now: Stamp,
         origins: &Origins,
     ) -> Option<SmallVec<OriginIndex, 2>> {
-        let expiries = self.cell(Kind::FieldExpiry, &expiry_name(field), origins);
-        if expiries.dots.len() < 2 {
+        let ends = self.field_ends(field, origins);
+        let lasting = || ends.iter().filter(|(_, end)| end.deadline >= now);
+        if lasting().next().is_none() || ends.iter().any(|(_, end)| end.birth_ms() == 0) {
             return None;
         }
-        let mut passed = SmallVec::<_, 2>::new();
-        for write in &expiries.dots {
-            let end = FieldEnd::decode(write.value).filter(|it| it.seen == OWN_SUM)?;
-            passed.extend((end.deadline < now).then_some(write.dot.origin));
+        let is_over = |end: &FieldEnd| lasting().all(|(_, it)| it.birth_ms() != end.birth_ms());
+        let passed = ends.iter().filter(|(_, end)| is_over(end));
+        let passed: SmallVec<_, 2> = passed.map(|(dot, _)| dot.origin).collect();
+        if passed.is_empty() {
+            return None;
         }
         let (cell, hide) = (self.cell(Kind::Hash, field, origins), self.hidden(now));
         let live = || cell.live_entries(&hide).map(|(whose, _)| whose);
-        let lasts = passed.len() < expiries.dots.len() && live().any(|it| !passed.contains(&it));
+        let lasts = live().any(|it| !passed.contains(&it));
         (lasts && cell.dots.is_empty()).then(|| live().filter(|it| passed.contains(it)).collect())
+    }
+
+    /// Returns the writes of a field's expiry.
+    pub(crate) fn field_ends(
+        &self,
+        field: &[u8],
+        origins: &Origins,
+    ) -> SmallVec<(Dot, FieldEnd), 2> {
+        let writes = self
+            .cell(Kind::FieldExpiry, &expiry_name(field), origins)
+            .dots
+            .into_iter();
+        writes
+            .filter_map(|it| Some((it.dot, FieldEnd::decode(it.value)?)))
+            .collect()
     }
 
     /// Returns the cell of a field without its [lapsed sums](Self::lapsed_sums), or `None` if it has none.

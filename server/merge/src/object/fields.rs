@@ -23,15 +23,12 @@ use crate::origin::Origins;
 use crate::stamp::{NEVER, Stamp, deadline_of_ms, ms_of, stamp_of_ms};
 use std::ops::Range;
 
-/// Stands for the stamp of the value, if a field had nothing but a sum of the origin that has set its expiry.
-pub(crate) const OWN_SUM: Stamp = 1;
-
 /// One write of the expiry of a field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct FieldEnd {
     /// [`NEVER`] for the marker of `HPERSIST`.
     pub(crate) deadline: Stamp,
-    /// Stamp of the value that the writer had observed, [`OWN_SUM`], or 0.
+    /// Stamp of the value that the writer had observed. For a counter without a value, its [birth](Self::birth_ms).
     pub(crate) seen: Stamp,
     /// Time of its entry in the schedule.
     pub(crate) scheduled: Stamp,
@@ -49,6 +46,12 @@ impl FieldEnd {
             seen,
             scheduled,
         }
+    }
+
+    /// Returns the Unix milliseconds at which one master gave a counter of its own sum the first expiry, or 0 if there
+    /// were other sums. This number is far below the stamp of any value.
+    pub(crate) fn birth_ms(self) -> u64 {
+        if self.seen < 1 << 47 { self.seen } else { 0 }
     }
 
     /// Returns the encoded form. Release 0.1.0 ignores a marker because of its length, so it sees a removed expiry.

@@ -403,7 +403,9 @@ impl General {
             self.types.shrink_to_fit();
             self.ttl.shrink_to_fit();
         }
-        self.tables.retain(|table| !table.is_empty());
+        if self.tables.iter().any(Table::is_empty) {
+            self.tables.retain(|table| !table.is_empty());
+        }
     }
 }
 

@@ -258,13 +258,15 @@ impl Table {
         rows.filter(|row| row.cell().is_visible(hide)).count()
     }
 
+    #[inline]
     pub(crate) fn is_visible(&self, hide: &Hidden) -> bool {
-        if self.kind == Kind::FieldExpiry {
-            return false;
-        }
-        if hide.is_nothing() {
-            return !self.shown.is_empty();
-        }
+        self.kind != Kind::FieldExpiry
+            && !self.shown.is_empty()
+            && (hide.is_nothing() || self.shows(hide))
+    }
+
+    #[inline(never)]
+    fn shows(&self, hide: &Hidden) -> bool {
         self.newest > hide.least() && self.shown.iter().any(|row| row.cell().is_visible(hide))
     }
 

@@ -1,6 +1,7 @@
 //! A key as clients see it at a given time (merge-model.md, rules 1, 9, 11 and 12).
 
 use super::general::General;
+use super::head::TypeDot;
 use super::small::Small;
 use super::table::{Table, TableBuilder};
 use super::walk::Walk;
@@ -94,12 +95,14 @@ impl Object {
     /// Whether this origin created the key, with a record after `sequence`.
     #[inline]
     pub fn is_created_after(&self, origin: OriginIndex, sequence: u64) -> bool {
-        if let Some(only) = self.creation_if_small() {
-            return only.dot.origin == origin && only.created() > sequence;
+        let is_new = |one: &TypeDot| one.dot.origin == origin && one.created() > sequence;
+        let is_only = |one: &TypeDot| is_new(one) && !one.is_absence();
+        match self.form() {
+            Form::Packed(bytes) => packed::type_write(bytes).is_some_and(|one| is_only(&one)),
+            Form::Small(small) => is_only(&small.born()),
+            Form::General(general) if let [one] = &general.types[..] => is_only(one),
+            _ => self.type_writes().next().is_some() && self.type_writes().all(|one| is_new(&one)),
         }
-        let mut creations = self.creations().peekable();
-        creations.peek().is_some()
-            && creations.all(|dot| dot.origin == origin && dot.sequence > sequence)
     }
 
     /// Returns the highest rank among the live writes of a type cell.

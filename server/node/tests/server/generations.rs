@@ -146,7 +146,7 @@ fn the_removal_of_a_missing_key_is_no_change_for_clients() {
 #[ignore = "long"]
 fn a_renewal_survives_a_write_to_the_expired_key_by_either_route() {
     for by_resync in [false, true] {
-        let (mut one, mut two) = pair(&["--on-lost-place", "merge"]);
+        let (mut one, mut two) = pair(&[]);
         one.client().expect(&[("SADD cart old", "1")]);
         converged(&one, &two);
         one.client().expect(&[("PEXPIRE cart 8000", "1")]);
@@ -254,4 +254,36 @@ fn info_names_the_master_for_which_a_removal_waits() {
     two.begin();
     one.client()
         .wait_for_info("everything", "expiry_wait_ms", "0");
+}
+
+#[test]
+fn a_window_that_ends_during_a_cut_is_gone_unless_it_was_renewed() {
+    let (one, two) = pair(&[]);
+    let (mut first, mut second) = (one.client(), two.client());
+    first.line("HSET h other 0");
+    first.line("EVAL redis.call('HINCRBY','h','over',50);redis.call('HINCRBY','h','renewed',50) 0");
+    first.line("HPEXPIRE h 4000 FIELDS 2 over renewed");
+    until("it has arrived", || {
+        second.line("HPTTL h FIELDS 1 over").len() > "[-1]".len()
+    });
+    first.ok(&["DEBUG", "CUT-LINKS", "600000"]);
+    second.expect(&[
+        ("HINCRBY h over 100", "150"),
+        ("HINCRBY h renewed 3", "53"),
+        ("HEXPIRE h 900 FIELDS 1 renewed", "[1]"),
+    ]);
+    first.expect(&[("SET k 0 NX PX 100", "OK")]);
+    first.line("EVAL redis.call('INCRBY','k',100);redis.call('PEXPIRE','k',100) 0");
+    second.expect(&[("SET k 0 NX EX 900", "OK"), ("INCRBY k 3", "3")]);
+    until("the window has ended", || first.line("HLEN h") == "1");
+    first.expect(&[
+        ("HINCRBY h over 1", "1"),
+        ("HINCRBY h renewed 1", "1"),
+        ("HEXPIRE h 900 FIELDS 2 over renewed", "[1 1]"),
+        ("DEBUG CUT-LINKS 0", "OK"),
+    ]);
+    converged(&one, &two);
+    for client in [&mut first, &mut second] {
+        client.expect(&[("HMGET h over renewed", "[1 54]"), ("GET k", "3")]);
+    }
 }

@@ -82,7 +82,7 @@ impl<'r> Plan<'r> {
         let mut begun: Option<(&[u8], usize)> = None;
         let mut offset = 0;
         while let Some(effect) = reader.next_effect().ok()? {
-            let may_be_renewed = is_writer && Lapse::in_effect(&effect).is_some();
+            let may_be_renewed = is_writer && Lapse::may_show_in(&effect, plan.header.stamp);
             if may_be_renewed || matches!(effect, Effect::Copy { .. }) {
                 return None;
             }

@@ -17,7 +17,7 @@ impl Database {
         now: Stamp,
     ) -> Result<(), StoreError> {
         let (header, effects) = RecordHeader::decode(record)?;
-        let lapses = lapses_in(effects)?;
+        let lapses = Lapse::in_record(effects, header.stamp)?;
         if lapses.is_empty() {
             return Ok(());
         }
@@ -38,7 +38,7 @@ impl Database {
         effects: &[u8],
         seen: &VersionVector,
     ) -> Result<(), StoreError> {
-        for (key, lapse) in lapses_in(effects)? {
+        for (key, lapse) in Lapse::in_record(effects, 0)? {
             let is_newer = |name: &[u8]| writes_element(effects, key, name);
             self.write_again(key, lapse, seen, &is_newer, self.last_known_time())?;
         }
@@ -107,16 +107,6 @@ impl Database {
             effects.clear();
         }
     }
-}
-
-/// Returns the keys of which a record removes content as expired.
-fn lapses_in(effects: &[u8]) -> Result<Vec<(&[u8], Lapse<'static>)>, StoreError> {
-    let mut reader = EffectReader::new(effects);
-    let mut lapses = Vec::new();
-    while let Some(effect) = reader.next_effect()? {
-        lapses.extend(effect.key().zip(Lapse::in_effect(&effect)));
-    }
-    Ok(lapses)
 }
 
 /// Whether valid effects give a field or a member a new value.
