@@ -71,7 +71,6 @@ use crate::state::session::Session;
 use crate::state::turn::Turn;
 use admission::{Client, Denial, admit};
 use context::Context;
-use smallvec::SmallVec;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use step::{Request, Step};
@@ -82,8 +81,8 @@ use tandem_proto::reply::Reply;
 use tandem_proto::resp::ArgsView;
 use tandem_store::StoreError;
 
-/// Arguments of a command, including its name.
-type Words<'a> = SmallVec<&'a [u8], 8>;
+/// Number of arguments, including the name, up to which a command needs no allocation for them.
+const FEW_WORDS: usize = 8;
 
 /// Runs a command and writes its reply. `turn.lookup` contains the result of its lookup.
 pub fn run(
@@ -96,7 +95,17 @@ pub fn run(
     let before = output.len();
     session.begin_command();
     let mut reply = Reply::new(output, session.protocol).bounded(turn.limits.output.hard_bytes);
-    let mut args: Words<'_> = args.iter().collect();
+    let (mut few, mut many) = ([&[][..]; FEW_WORDS], Vec::new());
+    let args = if let Some(words) = few.get_mut(..args.len()) {
+        words
+            .iter_mut()
+            .zip(args.iter())
+            .for_each(|(word, arg)| *word = arg);
+        words
+    } else {
+        many.extend(args.iter());
+        &mut many[..]
+    };
     let spec = turn.lookup.spec;
     // Transactions and the redaction of passwords use the original name.
     if !server.names.is_empty()
@@ -111,9 +120,9 @@ pub fn run(
         session,
         turn,
     };
-    let flow = match admit_and_run(&mut context, spec, &args, &mut reply) {
+    let flow = match admit_and_run(&mut context, spec, args, &mut reply) {
         Ok(flow) => flow,
-        Err(denial) => match deny(&mut context, denial, &args, &mut reply) {
+        Err(denial) => match deny(&mut context, denial, args, &mut reply) {
             ControlFlow::Continue(flow) => flow,
             ControlFlow::Break(retry) => {
                 session.postpone_command();
