@@ -95,7 +95,8 @@ impl Pair {
         let start = |own: usize| {
             let peer = 1 - own;
             let words = format!(
-                "--server-id {} --double-master-ip 127.0.0.1 --double-master-port {} --double-master-server-id {}",
+                "--server-id {} --double-master-ip 127.0.0.1 --double-master-port {} --double-master-server-id {} \
+                 --return-timeout 0",
                 own + 1,
                 ports[peer],
                 peer + 1

@@ -79,7 +79,7 @@ impl<'s> Pair<'s> {
             // With its real port on its card, the other master would find a way around the proxy.
             let peer = format!(
                 "--double-master-server-id {} --double-master-ip 127.0.0.1 --double-master-port {} \
-                 --replica-announce-port {} --on-lost-place merge",
+                 --replica-announce-port {} --return-timeout 0",
                 other + 1,
                 proxies[other].port(),
                 proxies[own].port()

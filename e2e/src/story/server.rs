@@ -77,9 +77,15 @@ impl Server {
                 ("double-master-port", peer_port.as_str()),
                 ("double-master-server-id", peer_id.as_str()),
             ]);
-            Self::start_on(ports[own], &all)
+            let mut server = Self::prepare(ports[own], &all)?;
+            server.spawn().map(|()| server)
         };
-        Ok([start(0, 1)?, start(1, 0)?])
+        // A new master serves only when it has met the other one.
+        let mut masters = [start(0, 1)?, start(1, 0)?];
+        masters
+            .iter_mut()
+            .try_for_each(Self::wait_until_it_answers)?;
+        Ok(masters)
     }
 
     /// Starts the three voters of a quorum. `start` gets the port and the options of each.

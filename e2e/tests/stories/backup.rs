@@ -68,7 +68,7 @@ fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()
     }
     ensure!(std::fs::read_dir(&store)?.count() == 2);
 
-    let mut pair = Pair::start(&[("on-lost-place", "merge")])?;
+    let mut pair = Pair::start(&[])?;
     let [a, b] = pair.instances();
     let replica = replica_of(a.port, &[])?;
     fails(

@@ -9,7 +9,7 @@ use tandem_e2e::story::{Proxy, Server, Story, ports, scaled, wait_until_equal};
 use tandem_proto::status::{LinkKind, LinkState};
 
 use crate::stage::{
-    EQUAL_TIMEOUT, SHORT_LOG, TIMEOUT, primary_with_short_log, replica_of, wait_for_purge,
+    EQUAL_TIMEOUT, SHORT_LOG, TIMEOUT, WAITING, primary_with_short_log, replica_of, wait_for_purge,
 };
 
 const CLIENTS: usize = 8;
@@ -158,7 +158,7 @@ fn masters_killed_while_they_merge_a_state_keep_both_sides_writes() -> Result<()
     let story = Story::begin();
     let own = [ports::free()?, ports::free()?];
     let proxy = Proxy::to_links_of(own[0])?;
-    let mut pair = Server::pair(own, [proxy.port(), own[1]], SHORT_LOG)?;
+    let mut pair = Server::pair(own, [proxy.port(), own[1]], &[SHORT_LOG, WAITING].concat())?;
     let [a, b] = [pair[0].instance(), pair[1].instance()];
     // A connection that is just being opened could escape the cut.
     b.wait_for_links(LinkKind::Peer, LinkState::Streaming, 1)?;

@@ -11,7 +11,7 @@ use tandem_e2e::story::{
 use tandem_proto::status::{LinkKind, LinkState, Role};
 
 use crate::stage::{
-    EQUAL_TIMEOUT, Pair, SHORT_LOG, TIMEOUT, replica_of, wait_for_purge, wait_for_value,
+    EQUAL_TIMEOUT, Pair, SHORT_LOG, TIMEOUT, WAITING, replica_of, wait_for_purge, wait_for_value,
 };
 
 const CLIENTS: usize = 12;
@@ -111,7 +111,7 @@ fn outgrow_the_log(pair: &Pair) -> Result<(Load, Load)> {
 #[ignore = "long"]
 fn a_lost_position_is_reported_and_one_command_repairs_it() -> Result<()> {
     let story = Story::begin();
-    let pair = Pair::start(SHORT_LOG)?;
+    let pair = Pair::start(&[SHORT_LOG, WAITING].concat())?;
     let [a, b] = pair.instances();
     let (many, unseen) = outgrow_the_log(&pair)?;
     let held = [a.digest(0)?, b.digest(0)?];
@@ -231,7 +231,7 @@ fn conflicting_server_ids_and_a_link_to_itself_are_refused_with_a_reason() -> Re
 #[ignore = "long"]
 fn a_long_outage_ends_in_a_merge_that_keeps_what_the_other_had_not_seen() -> Result<()> {
     let story = Story::begin();
-    let mut pair = Pair::start(SHORT_LOG)?;
+    let mut pair = Pair::start(&[SHORT_LOG, WAITING].concat())?;
     let [a, b] = pair.instances();
     let writers = Writers::start("before", &[a, b], 2, ledger::Pace::default());
     writers.wait_for_more(2000)?;

@@ -21,6 +21,9 @@ pub(crate) const SHORT_LOG: &[(&str, &str)] = &[
     ("member-absence-bound", "1"),
 ];
 
+/// Makes a master wait for a command if the log that it needs is gone, as Pika does.
+pub(crate) const WAITING: &[(&str, &str)] = &[("on-lost-place", "report")];
+
 /// Two masters without an operator. `proxies[i]` leads to the link port of `masters[i]`, so cutting it keeps that
 /// master's writes from the other.
 pub(crate) struct Pair {

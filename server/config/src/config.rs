@@ -408,7 +408,7 @@ impl Default for Config {
             hub: false,
             peer_log_limit: 0,
             peer_log_max_age: None,
-            on_lost_place: OnLostPlace::Report,
+            on_lost_place: OnLostPlace::Merge,
             return_timeout: Some(Duration::from_secs(30)),
             max_site_lag: None,
             on_absent_site: OnAbsentSite::Continue,

@@ -329,7 +329,7 @@ fn unusual() -> Config {
         accept-damaged-data yes\ndisable-thp no\nhub yes\npeer-log-limit 1gb\npeer-log-max-age 60\n\
         commandlog-request-larger-than -1\ncommandlog-large-request-max-len 0\n\
         commandlog-reply-larger-than 0\ncommandlog-large-reply-max-len 9223372036854775807\n\
-        on-lost-place merge\nslowlog-log-slower-than 0\nslowlog-max-len 0\nlatency-monitor-threshold 100\nnotify-keyspace-events KEA\nloglevel debug\nlogfile l.txt\n";
+        on-lost-place report\nslowlog-log-slower-than 0\nslowlog-max-len 0\nlatency-monitor-threshold 100\nnotify-keyspace-events KEA\nloglevel debug\nlogfile l.txt\n";
     by_file(text).unwrap()
 }
 

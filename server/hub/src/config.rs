@@ -71,7 +71,7 @@ pub(crate) const PROTECTION: &str = "set the same `requirepass` on all nodes of 
 
 /// Server settings that come from keys of `pika_hub`.
 struct ServerSettings {
-    on_lost_place: OnLostPlace,
+    on_lost_place: Option<OnLostPlace>,
     level: Option<LogLevel>,
     log_path: Option<PathBuf>,
 }
@@ -92,7 +92,7 @@ impl HubConfig {
             rolling: Rolling::default(),
         };
         let mut settings = ServerSettings {
-            on_lost_place: OnLostPlace::Report,
+            on_lost_place: None,
             level: None,
             log_path: None,
         };
@@ -111,9 +111,7 @@ impl HubConfig {
         })?;
         // `CONFIG REWRITE` of the server would add the keys that are derived below.
         server.file = None;
-        if server.on_lost_place == OnLostPlace::Report {
-            server.on_lost_place = settings.on_lost_place;
-        }
+        server.on_lost_place = settings.on_lost_place.unwrap_or(server.on_lost_place);
         server.loglevel = settings.level.unwrap_or(server.loglevel);
         server.logfile = server.logfile.or(settings.log_path);
         if server.logfile.is_none() && hub.rolling != Rolling::default() {
@@ -160,7 +158,7 @@ impl HubConfig {
             "pika-servers" => self.members = list(value, member)?.into_iter().collect(),
             "binlog-offset-absolute-consistency" => {
                 let choice = [("yes", OnLostPlace::Report), ("no", OnLostPlace::Merge)];
-                settings.on_lost_place = choose(value, &choice)?;
+                settings.on_lost_place = Some(choose(value, &choice)?);
             }
             "info-log-level" => {
                 let problems = ["2", "3", "4"].map(|name| (name, LogLevel::Warning));

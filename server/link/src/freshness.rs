@@ -10,11 +10,13 @@
 //! all that the source held when the question was sent, and no clocks are compared. The report also passes on the
 //! source's own table, which thus crosses replicas, hubs and gateways.
 
+mod backlog;
 mod limit;
 mod report;
 mod returning;
 mod table;
 
+pub use backlog::backlog;
 pub use limit::{Admission, Limit, Unconfirmed};
 pub use report::{CURRENT_MS, QUESTION_PERIOD_MS, Report, Scope, Sent, SiteState};
 pub use returning::{Evidence, Need, Return, Source, Wait};

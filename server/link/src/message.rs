@@ -13,6 +13,7 @@ mod compressed;
 mod frame;
 mod hello;
 mod hello_codec;
+mod kind;
 mod lane;
 mod opening;
 mod packed;

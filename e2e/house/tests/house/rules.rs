@@ -211,6 +211,7 @@ const PURE: &[&str] = &[
 const PURE_MAY_USE: &[&str] = &[
     "bitflags",
     "crc32c",
+    "lz4_flex",
     "hashbrown",
     "hmac",
     "crc",

@@ -87,7 +87,7 @@ fn a_member_beyond_the_log_merges_automatically() -> Result<()> {
 #[ignore = "long"]
 fn a_member_beyond_the_log_can_be_configured_to_wait_for_a_command() -> Result<()> {
     let _story = Story::begin();
-    let star = Star::start(3, &SHORT_LOG)?;
+    let star = Star::start(3, &[&SHORT_LOG, crate::stage::WAITING].concat())?;
     let (old, alone) = outgrow_the_log(&star)?;
     star.heal(2);
     let member = star.member(2);

@@ -79,6 +79,21 @@ fn a_client_can_wait_for_another_cluster() -> Result<()> {
 }
 
 #[test]
+fn the_lag_of_a_duplication_outlasts_a_restart_of_its_gateway() -> Result<()> {
+    let _story = Story::begin();
+    let [mut east, west] = Site::two(&[])?;
+    east.duplicate(&west, "")?;
+    east.line.cut();
+    west.line.cut();
+    east.run("SET k 1")?;
+    east.wait_for("a lag", |one| one.lag_ms > 4_000)?;
+    east.master.restart()?;
+    let after = east.wait_for("a lag", |one| one.lag_ms > 0)?;
+    ensure!(after.lag_ms > 4_000, "{after:?}");
+    Ok(())
+}
+
+#[test]
 fn writers_wait_for_a_slow_site_and_stop_without_it_only_if_told_to() -> Result<()> {
     let _story = Story::begin();
     let pair = Pair::start(&[("max-site-lag", "2"), ("on-absent-site", "stop")])?;
@@ -109,11 +124,7 @@ fn writers_wait_for_a_slow_site_and_stop_without_it_only_if_told_to() -> Result<
 #[test]
 fn a_slow_line_says_why_it_keeps_resyncing_and_the_limit_on_lag_ends_that() -> Result<()> {
     let _story = Story::begin();
-    let pair = Pair::start(&[
-        ("binlog-file-size", "1mb"),
-        ("binlog-size-max", "4mb"),
-        ("on-lost-place", "merge"),
-    ])?;
+    let pair = Pair::start(&[("binlog-file-size", "1mb"), ("binlog-size-max", "4mb")])?;
     let [writer, receiver] = pair.instances();
     pair.proxies[0].throttle(1_000_000);
     let mut client = Client::connect(writer.address())?;

@@ -81,7 +81,7 @@ fn masters_that_start_together_come_up_by_themselves() -> Result<()> {
 }
 
 #[test]
-fn a_new_master_serves_before_the_other_one_exists() -> Result<()> {
+fn a_new_master_can_be_told_to_serve_before_the_other_one_exists() -> Result<()> {
     let _story = Story::begin();
     let absent = ports::free()?.to_string();
     let first = Server::start(&[
@@ -89,7 +89,7 @@ fn a_new_master_serves_before_the_other_one_exists() -> Result<()> {
         ("double-master-ip", "127.0.0.1"),
         ("double-master-port", &absent),
         ("double-master-server-id", "2"),
-        ("return-timeout", "3600"),
+        ("return-timeout", "0"),
     ])?;
     ask(first.instance(), "SET k v")
 }

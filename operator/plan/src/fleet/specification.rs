@@ -35,7 +35,7 @@ const FIELD_KEYS: [(&str, &str); 5] = [
     (ACKS_KEY, "0"),
     (LOG_LIMIT_KEY, "0"),
     (LOG_AGE_KEY, "0"),
-    (ON_LOST_PLACE_KEY, "report"),
+    (ON_LOST_PLACE_KEY, "merge"),
 ];
 
 /// Server configuration key of an instance that relays writes and takes none from clients.

@@ -29,6 +29,10 @@ pub enum Message {
     Loaded(Ticket),
     /// A published message and its subscribers.
     Publication(Arc<Publication>, Arc<Vec<Ticket>>),
+    /// Messages of other instances were lost, so subscribers are disconnected.
+    Missed,
+    /// The same for messages that this worker had no room for, which may have been keyspace events.
+    Overflowed,
     /// A `MONITOR` line for a client.
     MonitorLine(Ticket, Arc<[u8]>),
     /// The mailbox of a connection has pending invalidations.
@@ -98,6 +102,8 @@ pub struct Inbox {
     /// Whether the worker has to be woken when a commit point moves.
     awaits_commit: AtomicBool,
     publication_bytes: AtomicUsize,
+    /// Whether [`Message::Overflowed`] is waiting.
+    has_overflowed: AtomicBool,
     /// Uptime from which the worker counts as stalled, unless it begins another turn.
     stalls_at_ms: AtomicU64,
     waker: Waker,
@@ -119,6 +125,7 @@ impl Inbox {
             waiting: AtomicBool::new(false),
             awaits_commit: AtomicBool::new(false),
             publication_bytes: AtomicUsize::new(0),
+            has_overflowed: AtomicBool::new(false),
             stalls_at_ms: AtomicU64::new(0),
             waker,
         })
@@ -127,6 +134,13 @@ impl Inbox {
     /// Returns the size of the waiting publications and `MONITOR` lines in bytes.
     pub fn publication_bytes(&self) -> usize {
         self.publication_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Tells the worker that a publication was dropped.
+    pub fn note_overflow(&self) {
+        if !self.has_overflowed.swap(true, Ordering::AcqRel) {
+            self.send(Message::Overflowed);
+        }
     }
 
     pub fn set_stalls_at_ms(&self, at_ms: u64) {
@@ -183,6 +197,7 @@ impl Inbox {
         self.waiting.store(false, Ordering::Release);
         let mut messages = self.messages.lock();
         self.publication_bytes.store(0, Ordering::Relaxed);
+        self.has_overflowed.store(false, Ordering::Release);
         std::mem::take(&mut *messages)
     }
 }

@@ -8,6 +8,13 @@ use tandem_proto::reply::{Protocol, Reply};
 /// its data despite a policy. Releases without eviction find no subscriber for these messages, and only forward them.
 pub const USES_CHANNEL: &[u8] = b"\0tandem:uses";
 
+/// Shard channel of an empty message that repeats the number of its publisher's last one. It shows an instance that it
+/// has missed messages, even if no further one follows.
+pub const COUNT_CHANNEL: &[u8] = b"\0tandem:count";
+
+/// Beginnings of the channels whose messages each instance derives from its own data.
+const LOCAL_PREFIXES: [&[u8]; 3] = [b"__key", b"__subkey", b"__redis__:"];
+
 /// Kind of a subscription.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Topic {
@@ -50,6 +57,12 @@ impl Subscriptions {
 
     pub fn is_empty(&self) -> bool {
         self.bytes == 0
+    }
+
+    /// Whether any of them may get a message that a client publishes.
+    pub fn includes_clients(&self) -> bool {
+        let is_local = |name: &Vec<u8>| LOCAL_PREFIXES.iter().any(|it| name.starts_with(it));
+        !self.names.iter().flatten().all(is_local)
     }
 
     /// Returns their memory.

@@ -22,6 +22,26 @@ pub struct Holding {
     pub comparisons: Vec<Comparison>,
 }
 
+impl Holding {
+    /// Replaces the frontiers by their changes since an earlier report. They list every origin, and few of those move.
+    pub fn abridge(&mut self, before: &Self) {
+        self.applied = self.applied.changes_since(&before.applied);
+        self.durable = self.durable.changes_since(&before.durable);
+    }
+
+    /// The inverse of [`abridge`](Self::abridge).
+    pub fn restore(&mut self, before: &Self) {
+        let both = [
+            (&mut self.applied, &before.applied),
+            (&mut self.durable, &before.durable),
+        ];
+        for (frontier, before) in both {
+            let changes = std::mem::replace(frontier, before.clone());
+            frontier.apply(&changes);
+        }
+    }
+}
+
 /// The result of comparing a database with the other side of a duplication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Comparison {

@@ -35,6 +35,8 @@ pub enum Admission {
 #[derive(Debug)]
 struct Sample<P> {
     at_ms: u64,
+    /// Age of its writes at that time.
+    age_ms: u64,
     /// Number of local writes so far.
     writes: u64,
     position: P,
@@ -64,6 +66,20 @@ impl<P> Default for Unconfirmed<P> {
 }
 
 impl<P> Unconfirmed<P> {
+    /// Begins with the writes of an earlier primary up to a position, of which the oldest has this age.
+    pub fn inherited(position: P, age_ms: u64, now_ms: u64) -> Self {
+        let sample = Sample {
+            at_ms: now_ms,
+            age_ms,
+            writes: 0,
+            position,
+        };
+        Self {
+            samples: VecDeque::from([sample]),
+            ..Self::default()
+        }
+    }
+
     /// Notes the number of local writes so far, and the position after them.
     pub fn sample(&mut self, writes: u64, position: impl FnOnce() -> P, now_ms: u64) {
         if writes == self.written {
@@ -75,6 +91,7 @@ impl<P> Unconfirmed<P> {
         self.written = writes;
         self.samples.push_back(Sample {
             at_ms: now_ms,
+            age_ms: 0,
             writes,
             position: position(),
         });
@@ -91,7 +108,7 @@ impl<P> Unconfirmed<P> {
     /// Decides about new writes.
     pub fn admit(&mut self, limit: Limit, is_present: bool, now_ms: u64) -> Admission {
         let oldest = self.samples.front();
-        let lag_ms = oldest.map_or(0, |it| now_ms.saturating_sub(it.at_ms));
+        let lag_ms = oldest.map_or(0, |it| now_ms.saturating_sub(it.at_ms) + it.age_ms);
         let is_beyond_window = self.is_beyond_window(now_ms.saturating_sub(limit.lag_ms / 2));
         self.has_caught_up = is_present && (self.has_caught_up || lag_ms <= limit.lag_ms / 2);
         if !self.has_caught_up && !limit.includes_absent {

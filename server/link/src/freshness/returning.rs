@@ -79,10 +79,12 @@ pub struct Evidence {
     pub is_primary: bool,
     /// Whether it began without keys, and the first copy of a duplication is not complete.
     pub is_unfilled: bool,
-    /// Whether it is a new master, and its first attempts to reach the others have failed.
-    pub is_first: bool,
-    /// Whether its data directory has never served, although its group has had a primary before.
+    /// Whether its data directory has never served, and its group may have had a primary before.
     pub is_rebuilt: bool,
+    /// Whether it is a replica to which no operator names the other sites.
+    pub is_untold: bool,
+    /// Whether its data has writes of several groups.
+    pub has_foreign_writes: bool,
     /// Whether a replica of this instance serves clients.
     pub has_serving_replica: bool,
 }
@@ -96,6 +98,8 @@ pub enum Wait {
     Data,
     /// The writes that a serving site is sending.
     Writes,
+    /// The end of its primary's wait.
+    Primary,
     /// Any answer of another site.
     Answer {
         /// Time after which it serves anyway.
@@ -111,10 +115,11 @@ impl std::fmt::Display for Wait {
                  remove the duplication"
             }
             Self::Data => {
-                "its site has lost its data, and waits for another site; to serve an empty database, set \
+                "its site is new or has lost its data, and waits for another; to serve an empty database, set \
                  `return-timeout` to 0"
             }
             Self::Writes => "it is receiving the writes that it has missed from another site",
+            Self::Primary => "its primary waits for another site, and says why",
             Self::Answer { left_ms: Some(_) } => {
                 "it waits for another site, which may have newer data, until `return-timeout` has passed"
             }
@@ -141,6 +146,8 @@ pub struct Return {
     /// When it, or an instance that it receives from, was last catching up with a site that serves.
     busy_ms: Option<u64>,
     was_primary: bool,
+    /// Whether a source has waited for other sites.
+    has_seen_wait: bool,
 }
 
 impl Return {
@@ -151,6 +158,7 @@ impl Return {
             since_ms: now.uptime_ms,
             busy_ms: None,
             was_primary: false,
+            has_seen_wait: false,
         }
     }
 
@@ -184,6 +192,9 @@ impl Return {
             self.since_ms = now.uptime_ms;
         }
         self.was_primary = evidence.is_primary;
+        if evidence.is_untold && evidence.needs.is_empty() {
+            return self.follow(evidence, now);
+        }
         let is_behind = evidence.sources.iter().any(|it| it.is_ahead(now));
         let of_sources = evidence.sources.iter().filter_map(|it| it.busy_ms(now));
         self.busy_ms = self.busy_ms.max(of_sources.max());
@@ -217,10 +228,36 @@ impl Return {
         Some(Wait::Answer { left_ms })
     }
 
+    /// Decides for a replica that knows of other sites only by its data, and by the standing of its primary.
+    fn follow(&mut self, evidence: &Evidence, now: Now) -> Option<Wait> {
+        let primary = (evidence.sources.iter()).find(|it| now.since(it.heard_ms) <= SILENCE_MS);
+        let standing = primary.and_then(|it| it.standing);
+        self.has_seen_wait |= matches!(standing, Some(SiteState::Returning { .. }));
+        let may_be_stale = self.has_seen_wait || evidence.has_foreign_writes;
+        if standing.is_some() {
+            self.since_ms = now.uptime_ms;
+        }
+        let left_ms = self.left_ms(evidence, now);
+        let wait = match standing {
+            _ if !may_be_stale || left_ms == Some(0) => None,
+            Some(SiteState::Returning { .. }) => Some(Wait::Primary),
+            Some(SiteState::Serving) => primary
+                .filter(|it| !it.is_caught_up(now))
+                .map(|_| Wait::Writes),
+            None => Some(Wait::Answer { left_ms }),
+        };
+        let is_final = standing.is_some() || (!may_be_stale && left_ms == Some(0));
+        self.phase = match wait {
+            Some(_) => Phase::Waiting,
+            None if is_final => Phase::Current,
+            None => Phase::Unconfirmed,
+        };
+        wait
+    }
+
     /// Returns how much longer to wait for an answer.
     fn left_ms(&self, evidence: &Evidence, now: Now) -> Option<u64> {
         let timeout_ms = match evidence.timeout_ms {
-            Some(_) if evidence.is_first => 0,
             Some(ms) if evidence.has_serving_replica => ms.min(RUNNING_SITE_MS),
             None if evidence.has_serving_replica => RUNNING_SITE_MS,
             timeout_ms => timeout_ms?,

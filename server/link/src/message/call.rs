@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use tandem_proto::InstanceId;
 
 use super::MessageError;
-use super::codec::kind;
 use super::frame::{close_frame, open_frame};
+use super::kind;
 use crate::neighbours::Card;
 
 /// Largest frame of a call or a reply, in bytes.

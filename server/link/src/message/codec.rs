@@ -7,7 +7,7 @@ use super::hello_codec::{
     take_welcome,
 };
 use super::text::{take_id, take_reason};
-use super::{Ack, IDS_MAX, InstanceIds, Message, MessageError, Rows};
+use super::{Ack, IDS_MAX, InstanceIds, Message, MessageError, Rows, kind};
 use crate::freshness::Report;
 use crate::proof::{Challenge, PROOFS_MAX, Proof};
 use crate::reservations::{Frontier, Reservations};
@@ -17,51 +17,6 @@ use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, SparseVector};
 use tandem_proto::status::LevelStatus;
 use tandem_proto::{Secret, StoredDatabase};
 use tandem_store::Lsn;
-
-/// Type bytes. Their numbers are never reused.
-pub(super) mod kind {
-    pub(in crate::message) const HELLO: u8 = 1;
-    pub(in crate::message) const WELCOME: u8 = 2;
-    pub(in crate::message) const REFUSE: u8 = 3;
-    pub(in crate::message) const ORIGINS: u8 = 4;
-    pub(in crate::message) const RECORDS: u8 = 5;
-    pub(in crate::message) const HEAD: u8 = 6;
-    pub(in crate::message) const ACK: u8 = 7;
-    pub(in crate::message) const PING: u8 = 8;
-    pub(in crate::message) const PONG: u8 = 9;
-    pub(in crate::message) const FULL_BEGIN: u8 = 10;
-    pub(in crate::message) const FULL_PART: u8 = 11;
-    pub(in crate::message) const FULL_SLICE: u8 = 12;
-    pub(in crate::message) const FULL_END: u8 = 13;
-    pub(in crate::message) const FULL_DONE: u8 = 14;
-    pub(in crate::message) const BYE: u8 = 15;
-    pub(in crate::message) const CHALLENGE: u8 = 16;
-    pub(in crate::message) const PROOFS: u8 = 17;
-    pub(in crate::message) const PROVED: u8 = 18;
-    pub(in crate::message) const HELD: u8 = 19;
-    pub(in crate::message) const RESERVATIONS: u8 = 20;
-    pub(in crate::message) const PUBLICATION: u8 = 21;
-    pub(in crate::message) const BEACON: u8 = 22;
-    pub(in crate::message) const VOTE: u8 = 23;
-    pub(in crate::message) const COMMITTED: u8 = 24;
-    pub(in crate::message) const FULL_OUTLINE: u8 = 25;
-    pub(in crate::message) const FULL_REQUEST: u8 = 26;
-    pub(in crate::message) const FULL_QUERY: u8 = 27;
-    pub(in crate::message) const FULL_BOOKMARK: u8 = 28;
-    pub(in crate::message) const FULL_RESUMED: u8 = 29;
-    pub(in crate::message) const AUDIT_QUESTION: u8 = 30;
-    pub(in crate::message) const AUDIT_ANSWER: u8 = 31;
-    pub(in crate::message) const CONFLICTS: u8 = 32;
-    pub(in crate::message) const FRESHNESS: u8 = 33;
-    pub(in crate::message) const CHAIN: u8 = 34;
-    pub(in crate::message) const PASSWORD: u8 = 35;
-    pub(in crate::message) const LEVEL: u8 = 36;
-    pub(in crate::message) const PART: u8 = 37;
-    pub(in crate::message) const COMPRESSED: u8 = 38;
-    pub(in crate::message) const RANGE_REQUEST: u8 = 40;
-    pub(in crate::message) const RANGE_ANSWER: u8 = 41;
-    pub(in crate::message) const CALL: u8 = 42;
-}
 
 impl Message<'_> {
     /// Appends the message as one frame.

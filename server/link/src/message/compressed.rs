@@ -1,7 +1,8 @@
 //! A compressed hello or welcome. All databases list nearly the same origins, which then take their room only once.
 
-use super::codec::kind;
 use super::frame::{FRAME_BYTES_MAX, FRAME_HEAD, put_frame};
+use super::hello_codec::{take_hello, take_welcome};
+use super::kind;
 use super::{Message, MessageError};
 use crate::version::Version;
 use tandem_merge::codec::{Reader, put_varint};
@@ -33,13 +34,13 @@ pub(super) fn take_compressed(r: &mut Reader<'_>) -> Result<Message<'static>, Me
     }
     let payload = lz4_flex::block::decompress(compressed, length);
     let payload = payload.map_err(|_| r.error("compressed handshake"))?;
-    let is_handshake = matches!(payload.first(), Some(&(kind::HELLO | kind::WELCOME)));
-    match is_handshake
-        .then(|| Message::decode(&payload))
-        .transpose()?
-    {
-        Some(Message::Hello(hello)) => Ok(Message::Hello(hello)),
-        Some(Message::Welcome(welcome)) => Ok(Message::Welcome(welcome)),
-        _ => Err(r.error("hello or welcome").into()),
-    }
+    let r = &mut Reader::new(&payload);
+    let message = match r.byte("message type")? {
+        kind::HELLO => Message::Hello(Box::new(take_hello(r)?)),
+        kind::WELCOME => Message::Welcome(Box::new(take_welcome(r)?)),
+        other => return Err(MessageError::Type(other)),
+    };
+    r.is_empty()
+        .then_some(message)
+        .ok_or_else(|| r.error("end of message").into())
 }

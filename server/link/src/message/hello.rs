@@ -1,5 +1,6 @@
 //! Hello, welcome and refusal.
 
+use crate::reservations::{Announcements, Frontier};
 use crate::version::Version;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
@@ -253,6 +254,13 @@ pub struct Welcome {
 }
 
 impl Welcome {
+    /// Returns what both ends of a link of this version know of its reservations after the handshake.
+    pub fn announcements(&self, version: Version) -> Announcements {
+        let answers = self.databases.iter();
+        let start = answers.map(|it| (it.number, Frontier::new(&it.vv, &it.origins)));
+        Announcements::new((!version.is_previous()).then(|| start.collect()))
+    }
+
     /// Whether the source may be the primary of its group.
     pub fn may_be_primary(&self) -> bool {
         matches!(self.lead, Lead::Async { .. } | Lead::Quorum(_))

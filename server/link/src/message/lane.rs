@@ -1,6 +1,6 @@
 //! Decides whether a received frame is decoded at once or queued. No frame is decoded twice.
 
-use super::codec::kind;
+use super::kind;
 
 /// Destination of a received frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 //! Every release reads its version, so two that cannot be linked can say so. It has the layout of a hello.
 
 use super::MessageError;
-use super::codec::kind;
 use super::frame::{close_frame, open_frame};
+use super::kind;
 use crate::proof::Greeting;
 use crate::version::Version;
 use tandem_merge::Origin;

@@ -1,7 +1,7 @@
 //! Several records in one message, encoded and decoded in place.
 
-use super::codec::kind;
 use super::frame::{close_frame, open_frame};
+use super::kind;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_proto::StoredDatabase;
 use tandem_store::Lsn;

@@ -4,8 +4,8 @@ use tandem_merge::codec::{Reader, put_prefixed, put_varint};
 use tandem_proto::StoredDatabase;
 
 use super::MessageError;
-use super::codec::kind;
 use super::frame::{close_frame, open_frame};
+use super::kind;
 
 /// Request of a damaged instance for a range of keys.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -428,3 +428,16 @@ fn a_password_round_trips_and_is_never_shown() {
     message.encode(&mut frame);
     assert_eq!(Message::decode(payload(&frame)), Ok(message));
 }
+
+#[test]
+fn a_compressed_handshake_decodes_and_cannot_claim_much_memory() {
+    for message in [
+        Message::Hello(Box::new(hello())),
+        Message::Welcome(Box::new(welcome())),
+    ] {
+        let frame = message.to_handshake(Version::CURRENT);
+        assert_eq!(Message::decode(&frame[FRAME_HEAD..]), Ok(message));
+    }
+    let refused = Message::decode(&[kind::COMPRESSED, 0xff, 0xff, 0xff, 0x10, 0]);
+    assert!(refused.unwrap_err().to_string().contains("within bounds"));
+}

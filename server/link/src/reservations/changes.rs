@@ -1,7 +1,6 @@
 //! Sends frontiers as changes. A frontier lists every origin that its database has had, and only the newest ones move.
 
 use super::{Frontier, Owner, Reservations};
-use crate::message::{Hello, Welcome};
 use std::collections::BTreeMap;
 use tandem_proto::{ServerId, StoredDatabase};
 
@@ -43,14 +42,9 @@ pub struct Announcements {
 }
 
 impl Announcements {
-    /// Returns the state of a link after its handshake.
-    pub fn new(hello: &Hello, welcome: &Welcome) -> Self {
-        let answers = welcome.databases.iter();
-        let start = answers.map(|it| (it.number, Frontier::new(&it.vv, &it.origins)));
-        Self {
-            start: (!hello.version.is_previous()).then(|| start.collect()),
-            last: BTreeMap::new(),
-        }
+    pub(crate) fn new(start: Option<BTreeMap<StoredDatabase, Frontier>>) -> Self {
+        let last = BTreeMap::new();
+        Self { start, last }
     }
 
     /// Replaces each frontier by its changes, before it is sent.
@@ -124,10 +118,7 @@ mod tests {
     fn reservations_arrive_whole_without_the_origins_that_have_ended() {
         let mut random = fastrand::Rng::with_seed(1);
         let start = BTreeMap::from([(StoredDatabase(0), frontier(&mut random))]);
-        let [mut source, mut replica] = [(); 2].map(|()| Announcements {
-            start: Some(start.clone()),
-            last: BTreeMap::new(),
-        });
+        let [mut source, mut replica] = [(); 2].map(|()| Announcements::new(Some(start.clone())));
         for round in 0..100 {
             let mut all = Reservations::default();
             for server_id in (1..4).map(ServerId) {
@@ -139,7 +130,7 @@ mod tests {
                         all.by_owner
                             .entry(Owner::Member(server_id))
                             .or_default()
-                            .frontiers = frontiers
+                            .frontiers = frontiers;
                     }
                 }
             }

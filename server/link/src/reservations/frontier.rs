@@ -126,10 +126,15 @@ impl Frontier {
 
     /// Advances the frontier to the union with `other`.
     pub fn join(&mut self, other: &Self) {
-        for (origin, high) in &other.0 {
-            let row = self.0.entry(*origin).or_default();
-            *row = (*row).max(*high);
+        for (origin, high) in other.rows() {
+            self.raise(origin, high);
         }
+    }
+
+    /// Includes the records of an origin up to `high`.
+    pub(crate) fn raise(&mut self, origin: Origin, high: u64) {
+        let row = self.0.entry(origin).or_default();
+        *row = high.max(*row);
     }
 
     /// Moves the frontier back to the intersection with `other`.

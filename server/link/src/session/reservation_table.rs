@@ -167,15 +167,37 @@ impl ReservationTable {
             .held_by_group(number, &own, is_writer, now.wall_ms)
     }
 
+    /// Whether log is reserved for any other group.
+    pub fn has_members(&self) -> bool {
+        let state = self.state.lock();
+        state
+            .all
+            .iter()
+            .any(|(owner, _)| matches!(owner, Owner::Member(_)))
+    }
+
+    /// Returns the records that another group is known to hold durably.
+    pub fn held_by_member(&self, member: ServerId, database: StoredDatabase) -> Frontier {
+        let state = self.state.lock();
+        let mut all = state.all.iter();
+        let found = all.find(|(owner, _)| **owner == Owner::Member(member));
+        found.map_or_default(|(_, one)| one.frontier(database).clone())
+    }
+
     fn held_durably(&self, database: &Database) -> Frontier {
-        let (held, head) = {
+        let (held, head, is_primary) = {
             let commit = database.commit();
-            let history = &commit.history;
-            (Frontier::new(&history.vv, &history.origins), commit.head())
+            let held = Frontier::new(&commit.history.vv, &commit.history.origins);
+            (held, commit.head(), commit.own().is_some())
         };
+        let mut safe_end = database.log.durable();
+        if is_primary {
+            // A failover discards what its quorum has not committed.
+            safe_end = safe_end.min(database.committed_log());
+        }
         let mut state = self.state.lock();
         let durable = state.durable.entry(database.number).or_default();
-        durable.update(held, head, database.log.durable()).clone()
+        durable.update(held, head, safe_end).clone()
     }
 
     /// Updates all reservations. To be called once a second. `linked` contains the instances that replicate from this

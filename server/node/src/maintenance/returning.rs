@@ -7,11 +7,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_instance::Instance;
 use tandem_instance::freshness::Service;
-use tandem_instance::identity::Filling;
+use tandem_instance::identity::{Filling, StoredRole};
 use tandem_link::freshness::{CURRENT_MS, Evidence, Need, SiteState, Wait};
-use tandem_proto::status::LinkKind;
 use tandem_proto::{Epoch, StoredDatabase};
-use tandem_replication::state::upstream::Upstream;
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
@@ -26,8 +24,8 @@ pub(crate) struct Returning {
     server: Arc<Server>,
     /// Whether the instance had no keys at its start.
     was_empty: bool,
-    /// Whether it had no records either.
-    is_new: bool,
+    /// Whether its data had writes of several groups.
+    had_foreign_writes: bool,
     /// Since when clients are kept out.
     closed_at: Option<Instant>,
 }
@@ -39,14 +37,20 @@ impl Returning {
         let store = &instance.store;
         let is_new = store.opened().all(|it| it.commit().history.vv.is_empty());
         let meta = instance.meta();
-        let is_blank = is_new && meta.epoch == Epoch::NONE && meta.filling.is_over();
-        if is_blank && instance.is_managed() {
+        let is_blank = if instance.is_managed() {
+            meta.epoch == Epoch::NONE
+        } else {
+            !meta.cluster_agreed && instance.config.read().double_master().is_some()
+        };
+        if is_new && is_blank && meta.filling.is_over() {
             instance.update(|meta| meta.filling = Filling::Begun)?;
         }
         Ok(Self {
             server: Arc::clone(server),
             was_empty: store.selectable().all(|it| it.cells.keys() == 0),
-            is_new,
+            had_foreign_writes: store
+                .opened()
+                .any(|it| !it.commit().history.origins.has_one_group()),
             closed_at: None,
         })
     }
@@ -133,13 +137,21 @@ impl Returning {
             catalog.awaits_copy()
         };
         let lacks_data = is_filling || self.was_empty;
+        let may_have_lost_data = if instance.is_managed() {
+            meta.epoch > Epoch::FIRST
+        } else {
+            // A lost disk looks like a first start. Keys that no other instance has sent are from a restore.
+            meta.cluster_agreed || instance.store.selectable().all(|it| it.cells.keys() == 0)
+        };
         let timeout = instance.config.read().return_timeout;
         let need = |(scope, groups)| Need { scope, groups };
         let mut evidence = Evidence {
             needs: instance.other_writers().into_iter().map(need).collect(),
             timeout_ms: timeout.map(|it| it.as_millis() as u64),
             is_introduced: meta.is_introduced(),
-            is_rebuilt: is_filling && meta.epoch > Epoch::FIRST,
+            is_rebuilt: is_filling && may_have_lost_data,
+            is_untold: meta.role == StoredRole::Replica && !instance.is_managed(),
+            has_foreign_writes: self.had_foreign_writes,
             is_primary: instance.is_writable(),
             is_unfilled: lacks_data && awaits_copy && !has_moved_partition(instance),
             has_serving_replica: freshness.has_serving_replica(CURRENT_MS),
@@ -148,18 +160,9 @@ impl Returning {
         if let Some(links) = self.server.links() {
             let sources = links.shared.sources.lock().all();
             evidence.sources = sources.iter().map(|it| it.as_source()).collect();
-            let dials = links.shared.dials.lock().clone();
-            evidence.is_first =
-                self.is_new && !dials.is_empty() && dials.iter().all(|it| is_unanswered(it));
         }
         evidence
     }
-}
-
-/// Whether the link to another master has failed without ever having worked.
-fn is_unanswered(link: &Upstream) -> bool {
-    let status = link.status();
-    status.kind == LinkKind::Peer && status.last_contact_ms.is_none() && !status.reason.is_empty()
 }
 
 /// Whether a partition has moved here. The data of its cluster is then older than this instance.

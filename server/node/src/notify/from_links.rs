@@ -58,4 +58,8 @@ impl ClientState for Frontend {
     fn deliver(&self, topic: Topic, channel: &[u8], payload: &[u8]) {
         self.pubsub.publish(topic, channel, payload);
     }
+
+    fn report_lost_messages(&self) {
+        self.pubsub.report_loss();
+    }
 }

@@ -15,7 +15,7 @@ use tandem_instance::base::publication::{Publication, Subscriptions, Topic};
 use tandem_lock::Mutex;
 use tandem_proto::glob;
 
-/// Limit of messages that wait for a worker, in bytes. Beyond it, messages are dropped. Publishing
+/// Limit of messages that wait for a worker, in bytes. Beyond it, its subscribers are disconnected. Publishing
 /// clients are throttled earlier, but messages from other instances cannot be.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
@@ -53,9 +53,10 @@ impl Listeners {
                 if let Some(omitted) = DROPPED.admit() {
                     tracing::warn!(
                         omitted,
-                        "published messages dropped: subscribed clients are too slow"
+                        "disconnecting subscribers, because messages arrive faster than they are delivered"
                     );
                 }
+                inbox.note_overflow();
                 continue;
             }
             inbox.send(Message::Publication(
@@ -137,6 +138,27 @@ impl PubSub {
         count
     }
 
+    /// Disconnects the subscribers, because they may have missed a message of another instance.
+    pub fn report_loss(&self) {
+        let table = self.table.lock();
+        let listeners = table.iter().flat_map(BTreeMap::values);
+        let inboxes = listeners
+            .flat_map(|it| &it.0)
+            .map(|(it, _)| (it.worker, it));
+        let inboxes: BTreeMap<_, _> = inboxes.collect();
+        if !inboxes.is_empty()
+            && let Some(omitted) = DROPPED.admit()
+        {
+            tracing::warn!(
+                omitted,
+                "disconnecting subscribers, because messages of another instance were lost"
+            );
+        }
+        for inbox in inboxes.values() {
+            inbox.send(Message::Missed);
+        }
+    }
+
     /// Returns the number of clients that a message to a channel would reach.
     pub fn reached(&self, topic: Topic, channel: &[u8]) -> usize {
         let mut count = self.listener_count(topic, channel);
@@ -194,7 +216,8 @@ mod tests {
         }
         let waiting = inbox.publication_bytes();
         assert!(waiting < WAITING_BYTES_MAX + 2 * payload.len(), "{waiting}");
-        inbox.take();
+        let is_told = |it: &&Message| matches!(it, Message::Overflowed);
+        assert_eq!(inbox.take().iter().filter(is_told).count(), 1);
         pubsub.publish(Topic::Channel, b"c", b"x");
         assert!(inbox.publication_bytes() > 0, "it goes on");
     }

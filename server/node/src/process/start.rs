@@ -326,7 +326,7 @@ fn start_links(
 
 /// Starts the tasks that watch the role, the route and the other sites.
 fn start_watching(server: &Arc<Server>) {
-    server.spawn(site_lag::run(Arc::clone(server)));
+    site_lag::start(server);
     server.spawn(watch_primary(Arc::clone(server)));
     server.spawn(role_check::run(server.as_node()));
     server.spawn(rw_route::run(server.as_node()));

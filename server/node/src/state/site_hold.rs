@@ -9,12 +9,26 @@ pub(crate) struct SiteHold {
     reason: Mutex<Option<String>>,
     /// Whether writes get an error. Every write reads this.
     refuses: AtomicBool,
+    /// Whether that is only because a new primary has not yet looked at the writes of its predecessors.
+    is_undecided: AtomicBool,
 }
 
 impl SiteHold {
     pub(crate) fn set(&self, reason: Option<String>, refuses: bool) {
         *self.reason.lock() = reason;
-        self.refuses.store(refuses, Ordering::Relaxed);
+        self.refuses.store(refuses, Ordering::Release);
+        self.is_undecided.store(false, Ordering::Release);
+    }
+
+    /// Admits no write until the next [`set`](Self::set).
+    pub(crate) fn await_decision(&self) {
+        self.is_undecided.store(true, Ordering::Release);
+        self.refuses.store(true, Ordering::Release);
+        *self.reason.lock() = None;
+    }
+
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.is_undecided.load(Ordering::Acquire)
     }
 
     pub(crate) fn reason(&self) -> Option<String> {
@@ -28,7 +42,10 @@ impl SiteHold {
 
     /// Returns the error for writes, if they get one.
     pub(crate) fn refusal(&self) -> Option<Refusal> {
-        let reason = self.reason().filter(|_| self.refuses())?;
-        Some(Refusal::new(Code::NoReplicas, reason))
+        let undecided =
+            || "a new primary compares the other sites with `max-site-lag`; try again".to_owned();
+        let reason = self.reason().unwrap_or_else(undecided);
+        self.refuses()
+            .then(|| Refusal::new(Code::NoReplicas, reason))
     }
 }

@@ -59,7 +59,11 @@ impl Site {
     /// Whether the site has confirmed a record.
     pub(crate) fn holds(&self, server: &Server, database: StoredDatabase, dot: Dot) -> bool {
         let (id, confirmed) = match &self.receipts {
-            Receipts::Link(link) => return link.as_ref().is_some_and(|it| it.holds(database, dot)),
+            Receipts::Link(link) => {
+                return link
+                    .as_ref()
+                    .is_some_and(|it| it.has_confirmed(database, dot));
+            }
             Receipts::Catalog(all) => match all.get(&database) {
                 Some(outlet) => outlet,
                 None => return false,
@@ -70,7 +74,19 @@ impl Site {
         origin.is_some_and(|it| confirmed.high(&it) >= dot.sequence)
             || server
                 .receiver_of(*id)
-                .is_some_and(|it| it.holds(database, dot))
+                .is_some_and(|it| it.has_confirmed(database, dot))
+    }
+
+    /// Returns the records that the site had confirmed when that was last stored.
+    pub(crate) fn stored_position(&self, server: &Server, database: StoredDatabase) -> Frontier {
+        match (&self.receipts, &self.name, server.links()) {
+            (Receipts::Catalog(all), ..) => all.get(&database).map_or_default(|it| it.1.clone()),
+            (_, SiteName::Group(member), Some(links)) => links
+                .endpoint()
+                .reservations
+                .held_by_member(*member, database),
+            _ => Frontier::default(),
+        }
     }
 
     /// Returns the link on which the site gets a full resync of a database.

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant as Moment};
-use tandem_config::{Config, LINK_PORT_OFFSET};
+use tandem_config::{Config, LINK_PORT_OFFSET, OnLostPlace};
 use tandem_instance::Instance;
 use tandem_instance::base::background::Task;
 use tandem_instance::base::machine::Machine;
@@ -125,6 +125,8 @@ impl Node {
         let disk = Arc::clone(&setup.disk);
         let mut config = Config {
             port: setup.port,
+            // The tests say when a merge begins.
+            on_lost_place: OnLostPlace::Report,
             ..Config::default()
         };
         (setup.change)(&mut config);

@@ -62,6 +62,7 @@ mod rw;
 mod scripts;
 mod sentinel;
 mod shards;
+mod sites;
 mod slow_disks;
 mod stalls;
 mod standalone;

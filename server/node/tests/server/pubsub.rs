@@ -235,3 +235,32 @@ fn a_subscriber_that_does_not_read_is_disconnected_without_affecting_others() {
     until("none is left", || listeners().as_deref() == Some("0"));
     assert_eq!(publisher.integer(&["PUBLISH", "c", "x"]), 0);
 }
+
+#[test]
+fn subscribers_are_disconnected_only_if_they_have_missed_a_message() {
+    let (one, two) = pair(&[]);
+    let replica = two.start_replica(&[]);
+    let mut publisher = one.client();
+    let mut listeners = [&two, &replica].map(|site| listen(site, "c"));
+    let mut of_events = listen(&two, "__keyevent@0__:set");
+    let mut publish = |key: &str| {
+        publisher.ok(&["SET", key, "v"]);
+        publisher.integer(&["PUBLISH", "c", key]);
+    };
+    for key in ["before", "after"] {
+        publish(key);
+        for listener in &mut listeners {
+            assert_eq!(listener.next_line(), format!("[message c {key}]"));
+        }
+        one.client().ok(&["DEBUG", "CUT-LINKS", "100"]);
+        one.client().ok(&["SET", "cut", key]);
+        two.client().wait_for_value("cut", key);
+    }
+    one.client().ok(&["DEBUG", "CUT-LINKS", "2000"]);
+    publish("missed");
+    for (site, listener) in [&two, &replica].into_iter().zip(&mut listeners) {
+        assert_eq!(listener.next_reply(), None);
+        site.client().expect(&[("GET missed", "v")]);
+    }
+    of_events.expect(&[("PING", "[pong ]")]);
+}

@@ -9,6 +9,7 @@ use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tandem_instance::base::machine::uptime_ms;
 use tandem_link::duplication::{Holdings, Summary};
@@ -33,6 +34,8 @@ pub(super) const REPORT_BYTES_MAX: usize = 16 << 20;
 struct Report {
     summaries: Vec<Summary>,
     holdings: Holdings,
+    /// Whether each holding that the last report had, too, is [abridged](tandem_link::duplication::Holding::abridge).
+    is_abridged: bool,
     /// The [level](tandem_instance::level) of the sender. Release 0.3.0 sends none.
     level: Option<LevelStatus>,
     /// Always 0. Release 0.3.0 takes its absence for the sign of an older release.
@@ -47,9 +50,10 @@ struct Report {
 /// Runs until the connection fails or one side refuses the other.
 pub(super) async fn run(gateway: &Gateway, remote: &str, line: Line) -> Result<()> {
     let (mut reading, mut writing) = tokio::io::split(line);
+    let reads_changes = AtomicBool::new(false);
     let reason = tokio::select! {
-        ended = send_reports(gateway, remote, &mut writing) => return ended,
-        reason = receive_reports(gateway, remote, &mut reading) => reason?,
+        ended = send_reports(gateway, remote, &reads_changes, &mut writing) => return ended,
+        reason = receive_reports(gateway, remote, &reads_changes, &mut reading) => reason?,
     };
     let report = Report {
         refusal: Some(reason.clone()),
@@ -62,10 +66,16 @@ pub(super) async fn run(gateway: &Gateway, remote: &str, line: Line) -> Result<(
     bail!(reason)
 }
 
-async fn send_reports(gateway: &Gateway, remote: &str, line: &mut WriteHalf<Line>) -> Result<()> {
+async fn send_reports(
+    gateway: &Gateway,
+    remote: &str,
+    reads_changes: &AtomicBool,
+    line: &mut WriteHalf<Line>,
+) -> Result<()> {
     let mut plan = gateway.plan.subscribe();
     let mut sent = BTreeMap::new();
     let mut sent_definitions = Sent::new();
+    let mut sent_holdings = Holdings::new();
     loop {
         let catalog = gateway.shared.instance.catalog.known();
         let notices = gateway
@@ -80,6 +90,11 @@ async fn send_reports(gateway: &Gateway, remote: &str, line: &mut WriteHalf<Line
         report
             .holdings
             .retain(|database, _| catalog.shares(*database, remote));
+        let before = std::mem::replace(&mut sent_holdings, report.holdings.clone());
+        report.is_abridged = reads_changes.load(Ordering::Relaxed);
+        for (database, holding) in report.holdings.iter_mut().filter(|_| report.is_abridged) {
+            before.get(database).inspect(|it| holding.abridge(it));
+        }
         for summary in catalog.summaries.values() {
             if sent.insert(summary.name.clone(), summary.version) != Some(summary.version) {
                 report.summaries.push(summary.clone());
@@ -94,13 +109,15 @@ async fn send_reports(gateway: &Gateway, remote: &str, line: &mut WriteHalf<Line
 async fn receive_reports(
     gateway: &Gateway,
     remote: &str,
+    reads_changes: &AtomicBool,
     line: &mut ReadHalf<Line>,
 ) -> Result<String> {
     let mut summaries: Vec<Summary> = Vec::new();
-    let (mut holdings, mut next_correction) = (None, Instant::now());
+    let mut holdings: Option<Arc<Holdings>> = None;
+    let mut next_correction = Instant::now();
     loop {
         let payload = tunnel::receive(line, REPORT_BYTES_MAX, REPORT_TIMEOUT).await?;
-        let report: Report = serde_json::from_slice(&payload)?;
+        let mut report: Report = serde_json::from_slice(&payload)?;
         if let Some(reason) = report.refusal {
             bail!(
                 "{remote} refuses: {:.500}",
@@ -112,6 +129,12 @@ async fn receive_reports(
                 "{remote} runs a release before 0.3.0; upgrade it, one release at a time"
             ));
         };
+        reads_changes.store(report.level.is_some(), Ordering::Relaxed);
+        if let Some(before) = holdings.as_ref().filter(|_| report.is_abridged) {
+            for (database, holding) in &mut report.holdings {
+                before.get(database).inspect(|it| holding.restore(it));
+            }
+        }
         let level = &gateway.shared.instance.level;
         level.note_site(
             format!("cluster {remote}"),

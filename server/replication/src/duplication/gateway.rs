@@ -135,7 +135,10 @@ pub(super) struct Sessions {
     /// Full resync that the last incoming session has found necessary.
     pub(super) requested_resync: Option<FullMode>,
     /// Past frontiers of the database that the other cluster has not reached, each with the uptime of its sample.
-    pub(super) samples: VecDeque<(u64, Frontier)>,
+    /// That is negative for records from before the start.
+    pub(super) samples: VecDeque<(i64, Frontier)>,
+    /// Whether the records from before the first sample were looked for.
+    pub(super) has_inherited: bool,
 }
 
 impl Sessions {
@@ -145,12 +148,21 @@ impl Sessions {
         if is_shown { &self.failure } else { "" }.to_owned()
     }
 
+    /// Begins the samples with the [backlog](tandem_link::freshness::backlog) of an earlier gateway.
+    pub(super) fn inherit(&mut self, backlog: Vec<(u64, Frontier)>) {
+        let now_ms = uptime_ms().cast_signed();
+        let dated = |(age_ms, frontier)| (now_ms.saturating_sub_unsigned(age_ms), frontier);
+        self.samples = backlog.into_iter().map(dated).collect();
+        self.has_inherited = true;
+    }
+
     /// Samples the local frontier, and drops the samples that the other cluster has reached.
     pub(super) fn sample(&mut self, here: &Frontier, there: &Frontier) {
         if self.samples.len() >= SAMPLES_MAX {
             self.samples = self.samples.drain(..).step_by(2).collect();
         }
-        self.samples.push_back((uptime_ms(), here.clone()));
+        self.samples
+            .push_back((uptime_ms().cast_signed(), here.clone()));
         self.samples
             .retain(|(_, frontier)| there.lacks(frontier) > 0);
         self.observe(there);
@@ -164,7 +176,7 @@ impl Sessions {
     /// Returns the age of the oldest record that the other cluster lacks.
     pub(super) fn lag_ms(&self) -> u64 {
         let oldest = self.samples.front();
-        oldest.map_or(0, |(at, _)| uptime_ms().saturating_sub(*at))
+        oldest.map_or(0, |(at, _)| uptime_ms().saturating_sub_signed(*at))
     }
 }
 

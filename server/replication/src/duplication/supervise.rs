@@ -6,11 +6,12 @@ use crate::links::Links;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_instance::Instance;
-use tandem_instance::base::machine::uptime_ms;
+use tandem_instance::base::machine::{now, uptime_ms};
 use tandem_instance::base::tasks::{Tasks, boxed};
 use tandem_link::Frontier;
 use tandem_link::duplication::{Catalog, Facts};
-use tandem_link::freshness::Scope;
+use tandem_link::freshness::{Scope, backlog};
+use tandem_merge::Origin;
 use tandem_proto::ShardId;
 use tandem_store::StoreError;
 use tokio::task::block_in_place;
@@ -133,6 +134,7 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
             .level
             .note_absence(&format!("cluster {remote}"), uptime_ms());
     }
+    inherit_lag(gateway, &plan);
     sample_lag(gateway, &plan, &facts);
     note_unused(instance, &catalog, &facts);
     Ok(plan)
@@ -148,6 +150,25 @@ fn note_unused(instance: &Instance, catalog: &Catalog, facts: &Facts) {
             }
         }
     });
+}
+
+/// Dates the records that were pending when this instance became the gateway.
+fn inherit_lag(gateway: &Gateway, plan: &Plan) {
+    let instance = &gateway.shared.instance;
+    let catalog = instance.catalog.known();
+    for flow in plan.flows.iter().filter(|flow| flow.is_outgoing) {
+        if gateway.with_sessions(flow.id, |all| all.has_inherited) {
+            continue;
+        }
+        let outlet = catalog.outlets().find(|it| it.id == flow.id);
+        let remote = Vec::from_iter(catalog.remote_members(flow.database));
+        let is_local = |origin: &Origin| !remote.contains(&origin.server_id);
+        let pending = outlet.zip(instance.store.get(flow.database));
+        let pending = pending.map_or_default(|(outlet, database)| {
+            backlog(database, outlet.confirmed, is_local, now().wall_ms)
+        });
+        gateway.with_sessions(flow.id, |all| all.inherit(pending));
+    }
 }
 
 fn sample_lag(gateway: &Gateway, plan: &Plan, facts: &Facts) {

@@ -1,21 +1,22 @@
 //! Forwards published messages to replicas and peers, whose clients may have subscribed.
 //!
-//! Messages are not in the log, so a receiver misses those that are published while its link is
-//! down. Each is sent after the records that were written before it. The publisher numbers its
-//! messages, and an instance drops those that arrive again, because links can form a ring while
-//! they are changed.
+//! Each message is sent after the records that were written before it. The publisher numbers its messages, and an
+//! instance drops those that arrive again, because links can form a ring while they are changed.
+//!
+//! Messages are not in the log, so a receiver misses those that are published while its link is down. It sees that by
+//! their numbers, and disconnects its subscribers.
 
 use crate::state::downstream::Downstream;
 use crate::state::outbox::Waiting;
 use crate::state::seen_messages::Name;
 use crate::state::shared::Shared;
 use std::sync::Arc;
-use tandem_instance::base::publication::Topic;
+use tandem_instance::base::publication::{COUNT_CHANNEL, Topic};
 use tandem_link::Message;
 use tandem_link::message::FRAME_BYTES_MAX;
 use tandem_proto::status::LinkKind;
 use tandem_proto::{ServerId, StoredDatabase};
-use tandem_store::Lsn;
+use tandem_store::{Lsn, SYSTEM};
 
 /// Largest size of a frame besides channel and payload.
 const HEAD_BYTES_MAX: usize = 64;
@@ -43,17 +44,7 @@ pub(crate) fn forward(
     {
         return;
     }
-    let mut frame = Vec::new();
-    Message::Publication {
-        database,
-        publisher: name.0,
-        number: name.1,
-        is_sharded: topic == Topic::ShardChannel,
-        channel,
-        payload,
-    }
-    .encode(&mut frame);
-    let frame: Arc<[u8]> = frame.into();
+    let frame = encode(name, database, (topic, channel), payload);
     let written = shared.instance.store.get(database);
     let lsn = written.map_or(Lsn::ZERO, |database| database.commit().head());
     for downstream in receivers {
@@ -73,4 +64,46 @@ pub(crate) fn forward(
             );
         }
     }
+}
+
+/// Tells a receiver that may have missed messages how many there were. That follows all records so far, because a
+/// subscriber that reconnects will look for what the messages have announced.
+pub(crate) fn send_counts(shared: &Shared, downstream: &Downstream) {
+    if !downstream.outbox.take_gap() {
+        return;
+    }
+    let seen_messages = shared.seen_messages.lock();
+    let count = |name| encode(name, SYSTEM, (Topic::ShardChannel, COUNT_CHANNEL), &[]);
+    let counts: Vec<_> = seen_messages.counts().map(count).collect();
+    if counts.is_empty() {
+        return;
+    }
+    let ends = shared.instance.store.opened();
+    let ends = ends.map(|it| (it.number, it.commit().head(), Arc::default()));
+    for (database, lsn, frame) in ends.chain([(SYSTEM, Lsn::ZERO, counts.concat().into())]) {
+        downstream.outbox.add(Waiting {
+            database,
+            lsn,
+            frame,
+        });
+    }
+}
+
+fn encode(
+    (publisher, number): Name,
+    database: StoredDatabase,
+    (topic, channel): (Topic, &[u8]),
+    payload: &[u8],
+) -> Arc<[u8]> {
+    let mut frame = Vec::new();
+    Message::Publication {
+        database,
+        publisher,
+        number,
+        is_sharded: topic == Topic::ShardChannel,
+        channel,
+        payload,
+    }
+    .encode(&mut frame);
+    frame.into()
 }

@@ -9,6 +9,7 @@ use crate::repair;
 use crate::source::accept;
 use crate::state::client_state::ClientState;
 use crate::state::downstream::Downstream;
+use crate::state::seen_messages::Audience;
 use crate::state::shared::Shared;
 use crate::state::upstream::Upstream;
 use crate::transport::wire;
@@ -20,7 +21,7 @@ use std::time::Duration;
 use tandem_instance::Instance;
 use tandem_instance::base::live::LiveSet;
 use tandem_instance::base::machine::{now, uptime_ms};
-use tandem_instance::base::publication::Topic;
+use tandem_instance::base::publication::{Topic, USES_CHANNEL};
 use tandem_instance::base::tasks::boxed;
 use tandem_instance::base::writes::Write;
 use tandem_instance::identity::{StoredRole, Target};
@@ -135,8 +136,15 @@ impl Links {
 
     /// Forwards a message that a client has published to all receivers.
     pub fn publish(&self, database: StoredDatabase, topic: Topic, channel: &[u8], payload: &[u8]) {
+        let audience = if (topic, channel) == (Topic::ShardChannel, USES_CHANNEL) {
+            Audience::Instances
+        } else if self.shared.instance.is_writable() {
+            Audience::Clients
+        } else {
+            Audience::ClientsOfReplica
+        };
         let mut seen_messages = self.shared.seen_messages.lock();
-        let name = seen_messages.next();
+        let name = seen_messages.next(audience);
         publish::forward(&self.shared, name, database, topic, channel, payload, None);
     }
 

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tandem_instance::base::machine::{now, uptime_ms};
-use tandem_instance::base::publication::{Topic, USES_CHANNEL};
+use tandem_instance::base::publication::{COUNT_CHANNEL, Topic, USES_CHANNEL};
 use tandem_instance::identity::StoredRole;
 use tandem_link::Now;
 use tandem_link::message::MessageError;
@@ -372,11 +372,19 @@ impl Applier {
         payload: &[u8],
     ) {
         let mut seen_messages = self.shared.seen_messages.lock();
-        if !seen_messages.is_new(name) {
+        let step = seen_messages.advance(name);
+        if step == 0 {
             return;
         }
         if (topic, channel) != (Topic::ShardChannel, USES_CHANNEL) {
-            self.shared.clients.deliver(topic, channel, payload);
+            seen_messages.note_audience(name.0);
+            let is_count = (topic, channel) == (Topic::ShardChannel, COUNT_CHANNEL);
+            if !is_count {
+                self.shared.clients.deliver(topic, channel, payload);
+            }
+            if is_count || step > 1 {
+                self.shared.clients.report_lost_messages();
+            }
         } else if payload.is_empty() {
             self.shared.instance.keep_data();
         } else if let Some(used) = self.store().get(database) {

@@ -62,6 +62,17 @@ impl Transport {
     }
 }
 
+/// Returns the frame which says that a long one is still arriving.
+fn report_of_progress() -> Vec<u8> {
+    let mut bytes = Vec::new();
+    Message::Pong {
+        asked_ms: RECEIVING,
+        clock_ms: now().wall_ms,
+    }
+    .encode(&mut bytes);
+    bytes
+}
+
 async fn read(
     shared: &Shared,
     upstream: &Upstream,
@@ -93,13 +104,7 @@ async fn read(
             if uptime_ms() >= told_ms + BEACON_PERIOD_MS {
                 told_ms = uptime_ms();
                 note_bytes();
-                let mut bytes = Vec::new();
-                Message::Pong {
-                    asked_ms: RECEIVING,
-                    clock_ms: now().wall_ms,
-                }
-                .encode(&mut bytes);
-                drop(outgoing.send(bytes));
+                drop(outgoing.send(report_of_progress()));
             }
         };
         begun

@@ -39,9 +39,7 @@ use tandem_link::handshake::check_welcome;
 use tandem_link::message::FRAME_BYTES_MAX;
 use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
 use tandem_link::source::check_not_cloned;
-use tandem_link::{
-    Announcements, FullMode, Message, ReceiverSession, Refusal, RefuseCode, Verdict,
-};
+use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Verdict};
 use tandem_merge::history::Refused;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::{Crew, StoreError};
@@ -264,7 +262,7 @@ pub(crate) async fn pull(
         }
     };
     let exchange = Exchange::of(&agreed);
-    let announcements = Announcements::new(&agreed.hello, &agreed.welcome);
+    let announcements = agreed.welcome.announcements(agreed.hello.version);
     let (name, version) = (upstream.wanted.target.to_string(), agreed.hello.version);
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, frames) = mpsc::channel(QUEUE_FRAMES);
@@ -495,7 +493,14 @@ async fn run_timers(
     outgoing: &mpsc::UnboundedSender<Vec<u8>>,
 ) -> Result<(), Failure> {
     loop {
-        let moved = shared.instance.logs.until_durable(|| acks.has_news());
+        let logs = &shared.instance.logs;
+        let follows_commits = acks.follows_commits() && shared.instance.quorum.is_member();
+        let moved = async {
+            tokio::select! {
+                () = logs.until_durable(|| acks.has_news()) => {}
+                () = logs.readable.until(|| acks.has_news()), if follows_commits => {}
+            }
+        };
         drop(timeout(Duration::from_millis(ACK_PERIOD_MS), moved).await);
         let is_writer = shared.instance.meta().role == StoredRole::Writer;
         let mut bytes = Vec::new();

@@ -6,7 +6,7 @@
 
 use super::error::SendError;
 use super::round::{User, receive, receive_lent, send, send_lent};
-use crate::exchanges::level;
+use crate::exchanges::{level, publish};
 use crate::state::downstream::Downstream;
 use crate::state::shared::{PING_PERIOD, Settings, Shared};
 use crate::state::voter_links::{Channel, Loan, VoterLink};
@@ -234,6 +234,9 @@ impl Driver<'_> {
                 }
                 Ok::<_, SendError>(())
             })?;
+            if matches!(self.downstream.scope, Scope::All) {
+                publish::send_counts(self.shared, &self.downstream);
+            }
         }
         let sent = send(self.shared, &self.downstream, channel, User::Owner)?;
         self.flushed_ms = uptime_ms();

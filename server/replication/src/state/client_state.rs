@@ -55,4 +55,7 @@ pub trait ClientState: Send + Sync {
 
     /// Delivers a message that was published on another instance.
     fn deliver(&self, topic: Topic, channel: &[u8], payload: &[u8]);
+
+    /// Disconnects the subscribers, so that they know that they have missed messages.
+    fn report_lost_messages(&self);
 }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_link::{Hello, SourceSession};
 use tandem_lock::Mutex;
 use tandem_proto::StoredDatabase;
@@ -25,6 +26,8 @@ pub(crate) struct Outbox {
     waiting: Mutex<(usize, VecDeque<Waiting>)>,
     /// Whether the receiver has clients.
     pub(crate) is_open: bool,
+    /// Whether the receiver may lack messages: those from before this link, or one that was dropped.
+    has_gap: AtomicBool,
 }
 
 impl Outbox {
@@ -32,6 +35,7 @@ impl Outbox {
         Self {
             waiting: Mutex::default(),
             is_open: hello.kind != LinkKind::Handover,
+            has_gap: AtomicBool::new(true),
         }
     }
 
@@ -43,8 +47,15 @@ impl Outbox {
         if has_room {
             *bytes += message.frame.len();
             messages.push_back(message);
+        } else {
+            self.has_gap.store(true, Ordering::Release);
         }
         has_room
+    }
+
+    /// Returns whether the receiver may have missed a message since the last call.
+    pub(crate) fn take_gap(&self) -> bool {
+        self.is_open && self.has_gap.swap(false, Ordering::AcqRel)
     }
 
     /// Appends the messages that can be sent now, until they exceed `bytes_max`. Returns whether it has stopped there.

@@ -187,7 +187,7 @@ fn each_rule_of_a_move_is_needed() {
         (Leave, "shown record lost", expect!["1000000039"]),
         (Agree, "two shards", expect!["1000000005"]),
         (Closed, "two shards", expect!["1000000005"]),
-        (Complete, "shown record lost", expect!["1000000064"]),
+        (Complete, "shown record lost", expect!["1000000191"]),
         (FirstMap, "no convergence", expect!["1000000040"]),
         (Intent, "two shards", expect!["1000000224"]),
     ] {

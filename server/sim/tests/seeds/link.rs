@@ -488,7 +488,7 @@ impl Link {
         let now = receiver.clocks(context.now_ms);
         let endpoint = tampering::endpoint(receiver, context.sabotage);
         let (host, handshake) = (running(receiver)?, (&*self.hello, &*welcome));
-        self.announcements = Some(Announcements::new(&self.hello, &welcome));
+        self.announcements = Some(welcome.announcements(self.hello.version));
         let mut begun = ReceiverSession::begin(&host, &endpoint, handshake, now);
         if let Err(ReceiveError::Diverged { needs_resync }) = begun {
             self.progress.diverged = Some(needs_resync);

@@ -129,7 +129,6 @@ fn an_empty_site_waits_for_its_first_copy_without_a_limit() {
 fn a_site_that_has_lost_its_data_waits_without_a_limit() {
     let mut site = Site::new();
     site.evidence.is_rebuilt = true;
-    site.evidence.is_first = true;
     assert_eq!(site.review(3_600_000), Some(Wait::Data));
     site.evidence.timeout_ms = Some(0);
     assert_eq!(site.review(3_600_001), None);

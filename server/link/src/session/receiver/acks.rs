@@ -41,9 +41,10 @@ struct DatabaseAcks {
     durable_lsn: Lsn,
     /// Batches that are not durable yet: local LSN after the batch, the source's LSN after it, and time of arrival.
     pending: VecDeque<(Lsn, Lsn, u64)>,
-    /// Batches that a [held](tandem_store::log::Log::is_held) log has not written, so that a crash would lose them:
-    /// local LSN after the batch, the source's LSN after it, and the rows of its ack.
+    /// Batches beyond the [safe end](Self::safe_end) of the log: local LSN after the batch, the source's LSN after it, and the rows of its ack.
     unwritten: VecDeque<(Lsn, Lsn, Rows)>,
+    /// Whether the source is another group, which takes an ack for that of this whole group.
+    is_for_group: bool,
     /// Whether a full resync is in progress. Until it switches to the new state, no `Held` report is sent.
     is_filling: bool,
     /// Last report of what the local group holds durably, or else the data in the hello.
@@ -58,8 +59,7 @@ pub struct Acks {
     accounts: Mutex<BTreeMap<StoredDatabase, DatabaseAcks>, order::Acks>,
     /// Times of the last `Held` report and of the last ping.
     last_sent_ms: Mutex<(u64, u64), order::LastAck>,
-    /// Whether the source has a reservation for this receiver.
-    has_reservation: bool,
+    kind: LinkKind,
     /// Whether the handshake has shown that the source needs only the changes of a report.
     reads_changes: bool,
     merges: Arc<RepeatedMerges>,
@@ -79,7 +79,7 @@ impl Acks {
         Self {
             accounts: Mutex::default(),
             last_sent_ms: Mutex::new((now.uptime_ms, now.uptime_ms)),
-            has_reservation: hello.kind != LinkKind::Handover,
+            kind: hello.kind,
             // Another master may be behind a tunnel, which hides its version.
             reads_changes: is_replica && !hello.version.is_previous(),
             merges: Arc::clone(merges),
@@ -104,6 +104,7 @@ impl Acks {
             durable_lsn: Lsn::ZERO,
             pending: VecDeque::new(),
             unwritten: VecDeque::new(),
+            is_for_group: self.kind == LinkKind::Peer,
             is_filling,
             reported: offered.map_or_default(|it| Frontier::new(&it.vv, &it.origins)),
             has_reported: false,
@@ -141,7 +142,8 @@ impl Acks {
         }
         account.pending.push_back((head, source_lsn, now.uptime_ms));
         account.report_merge(&self.merges, out);
-        if account.database.log.is_held() || !account.unwritten.is_empty() {
+        let awaits_commit = account.is_for_group && account.database.committed() < head;
+        if awaits_commit || account.database.log.is_held() || !account.unwritten.is_empty() {
             account.unwritten.push_back((head, source_lsn, rows));
             return account.advance(out);
         }
@@ -194,6 +196,11 @@ impl Acks {
         }
     }
 
+    /// Whether acks also wait for the commit points of a quorum.
+    pub fn follows_commits(&self) -> bool {
+        self.kind == LinkKind::Peer
+    }
+
     /// Whether records have become durable that were not acknowledged yet.
     pub fn has_news(&self) -> bool {
         self.accounts.lock().values().any(DatabaseAcks::has_news)
@@ -207,7 +214,8 @@ impl Acks {
             account.report_merge(&self.merges, out);
         }
         let mut last_sent_ms = self.last_sent_ms.lock();
-        if self.has_reservation && now.since(last_sent_ms.0) >= ACK_PERIOD_MS {
+        let has_reservation = self.kind != LinkKind::Handover;
+        if has_reservation && now.since(last_sent_ms.0) >= ACK_PERIOD_MS {
             last_sent_ms.0 = now.uptime_ms;
             self.held(endpoint, is_writer, now, out);
         }
@@ -273,18 +281,30 @@ impl DatabaseAcks {
         }
     }
 
-    fn has_news(&self) -> bool {
-        let log = &self.database.log;
-        (self.pending.front()).is_some_and(|(own, _, _)| *own <= log.durable())
-            || (self.unwritten.front()).is_some_and(|(own, _, _)| *own <= log.written())
+    /// Returns the LSN up to which records can be acknowledged. A crash would lose what a
+    /// [held](tandem_store::log::Log::is_held) log has not written, and a failover what a quorum has not committed.
+    fn safe_end(&self) -> Lsn {
+        if self.is_for_group {
+            self.database.committed_log()
+        } else {
+            self.database.log.written()
+        }
     }
 
-    /// Appends an ack if batches have been written or have become durable since the last one.
+    fn has_news(&self) -> bool {
+        let is_durable = |(own, source_lsn, _): &(Lsn, Lsn, u64)| {
+            *own <= self.database.log.durable() && *source_lsn <= self.applied_lsn
+        };
+        self.pending.front().is_some_and(is_durable)
+            || (self.unwritten.front()).is_some_and(|(own, _, _)| *own <= self.safe_end())
+    }
+
+    /// Appends an ack if batches have become safe or durable since the last one.
     fn advance(&mut self, out: &mut Vec<u8>) {
-        let (written, before) = (self.database.log.written(), self.applied_lsn);
+        let (safe_end, before) = (self.safe_end(), self.applied_lsn);
         let mut rows = BTreeMap::new();
         while let Some((_, source_lsn, more)) =
-            self.unwritten.pop_front_if(|(own, _, _)| *own <= written)
+            self.unwritten.pop_front_if(|(own, _, _)| *own <= safe_end)
         {
             self.applied_lsn = self.applied_lsn.max(source_lsn);
             rows.extend(more);

@@ -3,7 +3,7 @@
 use crate::clock::Now;
 use crate::message::Ack;
 use crate::reservations::Frontier;
-use crate::session::view::SharedView;
+use crate::session::view::{SharedView, View};
 use crate::session::window::Window;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -52,6 +52,8 @@ pub(super) struct DatabaseProgress {
     pub(super) durable_ms: u64,
     /// The last report of what the receiver's group holds durably.
     pub(super) held_by_group: Frontier,
+    /// The records in its acks and reports. The view also has those that a failover of its group could discard.
+    pub(super) confirmed: View,
 }
 
 impl DatabaseProgress {
@@ -87,6 +89,7 @@ impl DatabaseProgress {
             head_samples: VecDeque::new(),
             durable_ms: now.uptime_ms,
             held_by_group: Frontier::default(),
+            confirmed: View::default(),
         }
     }
 
@@ -102,6 +105,8 @@ impl DatabaseProgress {
             for (index, high) in &ack.applied {
                 let origin = self.numbering.get(index.at()).ok_or(NEVER_ANNOUNCED)?;
                 view.raise(*origin, *high, &commit.history.origins);
+                self.confirmed
+                    .raise(*origin, *high, &commit.history.origins);
             }
         }
         self.applied_lsn = self.applied_lsn.max(ack.applied_lsn);
@@ -123,6 +128,7 @@ impl DatabaseProgress {
         let mut view = self.view.lock();
         for (origin, high) in held.rows() {
             view.raise(origin, high, &commit.history.origins);
+            self.confirmed.raise(origin, high, &commit.history.origins);
         }
     }
 

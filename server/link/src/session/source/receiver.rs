@@ -322,6 +322,11 @@ impl Receiver {
         .unwrap_or(false)
     }
 
+    /// Whether another group has confirmed a record. If it is a quorum, it has then committed the record.
+    pub fn has_confirmed(&self, database: StoredDatabase, dot: Dot) -> bool {
+        self.progress(database, |it| it.confirmed.holds(dot.origin, dot.sequence)) == Some(true)
+    }
+
     /// Returns the records that the receiver has acknowledged; `None` during a full resync, and for the rest of a link
     /// that has overwritten its data.
     pub fn acknowledged(&self, database: &Database) -> Option<VersionVector> {

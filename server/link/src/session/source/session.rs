@@ -132,7 +132,7 @@ impl SourceSession {
             sends_all: true,
             last: StoredDatabase(0),
             reservations: 0,
-            announcements: Announcements::new(hello, welcome),
+            announcements: welcome.announcements(hello.version),
             replica: (hello.kind == LinkKind::Replica)
                 .then(|| endpoint.chain.link_replica(&hello.instance_id)),
             named: None,

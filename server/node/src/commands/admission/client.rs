@@ -109,7 +109,14 @@ impl Caller for Client {
 
     #[inline]
     fn check_role(&self, context: &Context<'_>) -> Result<(), Denial> {
-        let checked = context.server.accepts_writes();
+        let server = context.server;
+        if server.site_hold.refuses()
+            && server.site_hold.is_undecided()
+            && server.instance.is_writable()
+        {
+            return Err(Denial::Postponed);
+        }
+        let checked = server.accepts_writes();
         checked.map_err(|refusal| deny_write(context, refusal))
     }
 

@@ -29,6 +29,13 @@ fn is_application(session: &Session) -> bool {
     !session.route.is_tool && !session.route.changes_roles && session.feed.outlet.is_none()
 }
 
+fn hears_clients(session: &Session) -> bool {
+    session
+        .subscriptions
+        .as_ref()
+        .is_some_and(|it| it.includes_clients())
+}
+
 impl Worker {
     /// Handles all messages. Returns whether the thread is to stop.
     pub(super) fn drain_inbox(&mut self) -> bool {
@@ -59,6 +66,8 @@ impl Worker {
                 Message::Publication(publication, listeners) => {
                     self.deliver(&publication, &listeners);
                 }
+                Message::Missed => self.dismiss(hears_clients),
+                Message::Overflowed => self.dismiss(|it| it.subscriptions.is_some()),
                 Message::MonitorLine(ticket, line) => self.show(ticket, &line),
                 Message::Invalidated(ticket) => {
                     if let Some(connection) = self.connections.get_mut(ticket.index) {
