@@ -39,6 +39,8 @@ struct TableState {
     /// The reservations that the source of this instance announced last, and how many milliseconds the local clock is
     /// ahead of the source's.
     announced: Option<(Reservations, i64)>,
+    /// Whether `all` includes an announcement. One that has arrived takes effect only with the next review.
+    has_adopted: bool,
     /// Reservations as announced to replicas, with a version number.
     outgoing: (u64, Reservations),
     /// Content of the file: the reservations and the removed groups.
@@ -223,6 +225,7 @@ impl ReservationTable {
             }
             _ => state.announced = None,
         }
+        state.has_adopted = state.announced.is_some();
         let kept_bytes = |owner: &Owner, one: &Reservation| {
             let mut databases = store.opened();
             databases.try_fold(0, |sum: u64, database| {
@@ -295,10 +298,10 @@ impl ReservationTable {
     }
 
     /// Returns the LSN from which receivers need a database's log, or `None` if no receiver does. A
-    /// replica keeps its complete log until its source has announced the reservations.
+    /// replica keeps its complete log until it has adopted the reservations of its source.
     pub fn horizon(&self, database: &Database, is_writer: bool) -> Option<Lsn> {
         let state = self.state.lock();
-        if !is_writer && state.announced.is_none() {
+        if !is_writer && !state.has_adopted {
             return Some(Lsn::ZERO);
         }
         // A replica reports a merge only some time after its primary has switched.

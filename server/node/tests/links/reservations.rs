@@ -5,11 +5,13 @@ use crate::support::{Node, Setup, converged, start_pair, until};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_link::{Now, ReservationTable, Reservations};
 use tandem_node::maintenance::log_space::log_bytes_max;
 use tandem_node::maintenance::upkeep::tend_logs;
 use tandem_proto::Epoch;
 use tandem_proto::status::LinkState::LostPlace;
 use tandem_proto::status::ReservationStatus;
+use tandem_store::Lsn;
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, DiskFile, RealDisk, Space};
 
@@ -122,6 +124,16 @@ async fn a_master_that_was_away_continues_although_the_other_one_failed_over() {
     a1.pair_with(&b);
     converged(0, &[&a1, &b]).await;
     assert_eq!(b.link().full_resyncs, 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_replica_keeps_its_log_if_the_first_announcement_arrives_just_before_a_purge() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let node = Node::start(dir.path(), &Setup::small(1)).await;
+    node.set(0, "k", "1");
+    let table = ReservationTable::default();
+    table.set_announced(0, Reservations::default(), Now::default());
+    assert_eq!(table.horizon(&node.database(0), false), Some(Lsn::ZERO));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
