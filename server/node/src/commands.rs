@@ -353,7 +353,7 @@ fn run_non_data(
         }
         Id::Tandem => Ok(tandem::run(server, context.session, args, reply)),
         Id::SlaveOf | Id::ReplicaOf | Id::Role | Id::Failover | Id::Dup => {
-            Ok(replication::run(server, spec.id, args, reply))
+            Ok(replication::run(server, spec.id, args, false, reply))
         }
         _ => admin::run(context, step, reply),
     }

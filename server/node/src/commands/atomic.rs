@@ -285,7 +285,7 @@ fn query_server(
     match id {
         _ if id == CommandId::Role || step.spec.rules.contains(Rules::CHANGES_ROLE) => {
             // The job has not begun.
-            if let Flow::Spawn(_) = super::replication::run(server, id, args, reply) {
+            if let Flow::Spawn(_) = super::replication::run(server, id, args, true, reply) {
                 reply.error("ERR this change of the role has to ask other servers; send it outside of a transaction");
             }
         }

@@ -4,6 +4,8 @@ use std::pin::Pin;
 use std::time::Instant;
 use tandem_instance::socket::Socket;
 use tandem_proto::StoredDatabase;
+use tandem_proto::reply::{Protocol, Reply, encoded};
+use tokio::task::block_in_place;
 
 /// A command that is blocked on keys.
 #[derive(Debug)]
@@ -64,6 +66,16 @@ pub enum Flow {
     Throttled,
     /// Repeats the command after a job, whose reply is empty. The command has changed no data so far.
     RetryAfter(Job),
+}
+
+impl Flow {
+    /// Runs a command that waits for a sync, without stopping the other clients of its worker. Its reply must be the
+    /// same in both protocols.
+    pub(super) fn syncing(command: impl FnOnce(&mut Reply<'_>) + Send + 'static) -> Self {
+        Self::Spawn(Box::pin(async {
+            block_in_place(|| encoded(Protocol::Resp2, command))
+        }))
+    }
 }
 
 impl std::fmt::Debug for Flow {

@@ -31,6 +31,7 @@ pub(super) fn run(
     server: &Arc<Server>,
     id: CommandId,
     args: &[&[u8]],
+    is_in_transaction: bool,
     reply: &mut Reply<'_>,
 ) -> Flow {
     let Some((links, gateway)) = server.links().zip(server.gateway()) else {
@@ -63,10 +64,8 @@ pub(super) fn run(
         {
             return slaveof_in_shard(server, links, args);
         }
-        _ => {
-            slaveof(server, links, args, reply);
-            server.refresh_link_health();
-        }
+        _ if is_in_transaction => slaveof(server, links, args, reply),
+        _ => return Flow::syncing(slaveof_later(server, links, args)),
     }
     Flow::Next
 }
@@ -199,26 +198,43 @@ fn is_forced_no_one(args: &[&[u8]]) -> bool {
 
 /// Runs `REPLICAOF host port` unless that is a Redis, which a shard cannot import and would wait for without end.
 fn slaveof_in_shard(server: &Arc<Server>, links: &Arc<Links>, args: &[&[u8]]) -> Flow {
-    let (server, links) = (Arc::clone(server), Arc::clone(links));
-    let words: Vec<Vec<u8>> = args.iter().map(|word| word.to_vec()).collect();
+    let target = host(args[1]).zip(port(args[2]));
+    let (instance, slaveof) = (
+        Arc::clone(&server.instance),
+        slaveof_later(server, links, args),
+    );
     Flow::Spawn(Box::pin(async move {
-        if let Some((host, port)) = host(&words[1]).zip(port(&words[2])) {
+        if let Some((host, port)) = target {
             let target = Target { host, port };
-            let probe = is_redis(&server.instance, &target);
+            let probe = is_redis(&instance, &target);
             if let Ok(Ok(true)) = tokio::time::timeout(PROBE_TIMEOUT, probe).await {
                 return Refusal::from(ImportError::Sharded).to_resp();
             }
         }
-        let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-        let bytes = encoded(Protocol::Resp2, |reply| {
-            block_in_place(|| slaveof(&server, &links, &args, reply));
-        });
-        server.refresh_link_health();
-        bytes
+        block_in_place(|| encoded(Protocol::Resp2, slaveof))
     }))
 }
 
+/// Returns [`slaveof`] for another thread.
+fn slaveof_later(
+    server: &Arc<Server>,
+    links: &Arc<Links>,
+    args: &[&[u8]],
+) -> impl FnOnce(&mut Reply<'_>) + Send + use<> {
+    let (server, links) = (Arc::clone(server), Arc::clone(links));
+    let words: Vec<Vec<u8>> = args.iter().map(|word| word.to_vec()).collect();
+    move |reply| {
+        let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        slaveof(&server, &links, &args, reply);
+    }
+}
+
 fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Reply<'_>) {
+    change_source(server, links, args, reply);
+    server.refresh_link_health();
+}
+
+fn change_source(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Reply<'_>) {
     let (mut import, instance) = (Control::lock(server), &server.instance);
     let is_importing = instance.is_writable() && instance.import.is_active();
     if is_no_one(args) {

@@ -8,7 +8,7 @@ use crate::import::error::ImportError;
 use crate::report::status::{full_status, status};
 use crate::state::server::Server;
 use crate::state::session::Session;
-use std::io;
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_client::url::Url;
@@ -108,7 +108,7 @@ fn administer(
         }
         (Ok(Command::Demote { epoch }), _) => return demote(server, epoch),
         (Ok(Command::Follow { epoch, primary }), Some(links)) => {
-            reply.ok_or_error(links.follow(epoch, primary));
+            return store(links, move |it| it.follow(epoch, primary));
         }
         (Ok(Command::Peer { address, server_id }), Some(links)) => {
             let peer = Peer {
@@ -116,10 +116,14 @@ fn administer(
                 server_id,
                 password: None,
             };
-            reply.ok_or_error(links.set_peers(vec![peer]));
+            return store(links, |it| it.set_peers(vec![peer]));
         }
-        (Ok(Command::Peers(peers)), Some(links)) => reply.ok_or_error(links.set_peers(peers)),
-        (Ok(Command::Members(ids)), _) => stored(instance.update(|meta| meta.members = ids), reply),
+        (Ok(Command::Peers(peers)), Some(links)) => return store(links, |it| it.set_peers(peers)),
+        (Ok(Command::Members(ids)), _) => {
+            return store(instance, |it| {
+                it.update(|meta| meta.members = ids).map_err(Refusal::err)
+            });
+        }
         (
             Ok(Command::Remove {
                 server_id,
@@ -128,11 +132,21 @@ fn administer(
             Some(links),
         ) => return remove(server, links, server_id, is_forced),
         (Ok(Command::Resync { server_id }), Some(links)) => {
-            reply.ok_or_error(links.resync(server_id));
+            return store(links, move |it| it.resync(server_id));
         }
-        (Ok(Command::Instances(ids)), Some(links)) => stored(links.set_siblings(&ids), reply),
-        (Ok(Command::LateWrites(is_on)), _) => stored(instance.expect_late_writes(is_on), reply),
-        (Ok(Command::Await(is_on)), _) => stored(instance.announce_copy(is_on), reply),
+        (Ok(Command::Instances(ids)), Some(links)) => {
+            return store(links, move |it| it.set_siblings(&ids).map_err(Refusal::err));
+        }
+        (Ok(Command::LateWrites(is_on)), _) => {
+            return store(instance, move |it| {
+                it.expect_late_writes(is_on).map_err(Refusal::err)
+            });
+        }
+        (Ok(Command::Await(is_on)), _) => {
+            return store(instance, move |it| {
+                it.announce_copy(is_on).map_err(Refusal::err)
+            });
+        }
         (Ok(Command::Meet(addresses)), _) => {
             server.instance.neighbours.meet(addresses);
             reply.ok();
@@ -158,9 +172,13 @@ fn json(status: &InstanceStatus, reply: &mut Reply<'_>) {
     reply.bulk(&serde_json::to_vec(status).unwrap_or_default());
 }
 
-/// Replies to a command that has written the identity file.
-fn stored(result: io::Result<()>, reply: &mut Reply<'_>) {
-    reply.ok_or_error(result.map_err(Refusal::err));
+/// Runs a change that writes the identity file.
+fn store<T: Send + Sync + 'static, E: Display>(
+    subject: &Arc<T>,
+    change: impl FnOnce(&T) -> Result<(), E> + Send + 'static,
+) -> Flow {
+    let subject = Arc::clone(subject);
+    Flow::syncing(move |reply| reply.ok_or_error(change(&subject)))
 }
 
 fn import(server: &Arc<Server>, command: ImportCommand) -> Result<(), ImportError> {

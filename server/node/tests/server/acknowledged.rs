@@ -5,6 +5,7 @@ use crate::quorum::{NEVER_RESTING, group_on};
 use crate::support::{Client, Site, converged, simple, until, wait_for_replica};
 use std::io::{ErrorKind, Read as _};
 use std::time::Duration;
+use tandem_config::deployment::IDENTITY_FILE;
 use tandem_instance::base::machine::Machine;
 use tandem_proto::StoredDatabase;
 use tandem_proto::value::{Value, encode_command};
@@ -125,6 +126,29 @@ fn voters_acknowledge_writes_while_they_sync_the_system_database() {
     let replies = [(); 2].map(|()| client.next_reply());
     gate.open(None);
     assert_eq!(replies, [Some(simple("OK")), Some(simple("OK"))]);
+}
+
+#[test]
+fn other_clients_are_served_while_a_change_of_the_role_is_synced() {
+    let (site, gate) = on_gate(&[]);
+    let primary = Site::start(&[]);
+    let port = primary.port_text();
+    let (mut client, mut other) = (site.client(), site.client());
+    for command in [
+        &["REPLICAOF", "127.0.0.1", &port][..],
+        &["TANDEM", "FOLLOW", "9", "127.0.0.1", &port],
+        &["TANDEM", "MEMBERS", "1", "2"],
+        &["TANDEM", "LATEWRITES", "ON"],
+    ] {
+        gate.hold_syncs(IDENTITY_FILE);
+        client.ask(command);
+        until(&command.join(" "), || gate.is_reached());
+        other.ask(&["PING"]);
+        let answer = other.next_reply();
+        gate.open(None);
+        assert_eq!(answer, Some(simple("PONG")), "{command:?}");
+        assert_eq!(client.reply(), simple("OK"), "{command:?}");
+    }
 }
 
 #[test]
