@@ -103,7 +103,7 @@ fn hub_with_a_member_beyond_its_log(consistency: &str) -> Result<Hub> {
         ("binlog-file-size", "1mb"),
         ("expire-logs-nums", "1"),
     ];
-    let member = Server::start(&short_log)?;
+    let member = Server::start(&[&short_log, crate::stage::WAITING].concat())?;
     Load::new("k", 0..4_000)
         .with_value_bytes(1_000)
         .write(member.instance(), 1)?;
