@@ -9,6 +9,7 @@ use crate::report::status::{full_status, status};
 use crate::state::server::Server;
 use crate::state::session::Session;
 use std::fmt::Display;
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_client::url::Url;
@@ -75,9 +76,8 @@ fn administer(
         (Ok(Command::Status), Some(links)) => json(&status(server, links), reply),
         (Ok(Command::FullStatus), Some(links)) => json(&full_status(server, links), reply),
         (Ok(Command::Probe { hang_timeout_ms }), Some(links)) => {
-            instance
-                .tenure
-                .with(|it| it.probed(hang_timeout_ms, uptime_ms()));
+            let tenure = &instance.tenure;
+            tenure.with(|it| it.probed(hang_timeout_ms, uptime_ms()));
             json(&status(server, links), reply);
         }
         (
@@ -87,15 +87,7 @@ fn administer(
                 timeout,
             }),
             Some(links),
-        ) => {
-            return promote(
-                server,
-                links,
-                epoch,
-                from,
-                timeout.unwrap_or(PROMOTION_TIMEOUT),
-            );
-        }
+        ) => return promote(server, links, epoch, from, timeout),
         (Ok(Command::Quorum(command)), Some(links)) => return quorum::run(server, links, command),
         (Ok(Command::Shards(command)), Some(links)) => {
             return shards::run(server, &links.shared, session, command, reply);
@@ -120,9 +112,7 @@ fn administer(
         }
         (Ok(Command::Peers(peers)), Some(links)) => return store(links, |it| it.set_peers(peers)),
         (Ok(Command::Members(ids)), _) => {
-            return store(instance, |it| {
-                it.update(|meta| meta.members = ids).map_err(Refusal::err)
-            });
+            return write(instance, |it| it.update(|meta| meta.members = ids));
         }
         (
             Ok(Command::Remove {
@@ -135,17 +125,13 @@ fn administer(
             return store(links, move |it| it.resync(server_id));
         }
         (Ok(Command::Instances(ids)), Some(links)) => {
-            return store(links, move |it| it.set_siblings(&ids).map_err(Refusal::err));
+            return write(links, move |it| it.set_siblings(&ids));
         }
         (Ok(Command::LateWrites(is_on)), _) => {
-            return store(instance, move |it| {
-                it.expect_late_writes(is_on).map_err(Refusal::err)
-            });
+            return write(instance, move |it| it.expect_late_writes(is_on));
         }
         (Ok(Command::Await(is_on)), _) => {
-            return store(instance, move |it| {
-                it.announce_copy(is_on).map_err(Refusal::err)
-            });
+            return write(instance, move |it| it.announce_copy(is_on));
         }
         (Ok(Command::Meet(addresses)), _) => {
             server.instance.neighbours.meet(addresses);
@@ -179,6 +165,14 @@ fn store<T: Send + Sync + 'static, E: Display>(
 ) -> Flow {
     let subject = Arc::clone(subject);
     Flow::syncing(move |reply| reply.ok_or_error(change(&subject)))
+}
+
+/// Like [`store`], for a change that only the disk can refuse.
+fn write<T: Send + Sync + 'static>(
+    subject: &Arc<T>,
+    change: impl FnOnce(&T) -> io::Result<()> + Send + 'static,
+) -> Flow {
+    store(subject, |it| change(it).map_err(Refusal::err))
 }
 
 fn import(server: &Arc<Server>, command: ImportCommand) -> Result<(), ImportError> {
@@ -243,7 +237,7 @@ fn promote(
     links: &Arc<Links>,
     epoch: Epoch,
     from: Vec<Target>,
-    timeout: Duration,
+    timeout: Option<Duration>,
 ) -> Flow {
     if server.instance.has_listed_voters() {
         return quorum::promote_listed(server, links, Initiative::Server, Some(epoch));
@@ -251,6 +245,7 @@ fn promote(
     let (server, links) = (Arc::clone(server), Arc::clone(links));
     Flow::Spawn(Box::pin(async move {
         let (instance, begun) = (&server.instance, Instant::now());
+        let timeout = timeout.unwrap_or(PROMOTION_TIMEOUT);
         let collected = links.collect(from, timeout).await.records;
         let _turn = match instance.quorum.promised().epoch {
             Epoch::NONE => None,

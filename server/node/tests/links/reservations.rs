@@ -130,7 +130,7 @@ async fn a_master_that_was_away_continues_although_the_other_one_failed_over() {
 async fn a_replica_keeps_its_log_if_the_first_announcement_arrives_just_before_a_purge() {
     let dir = tempfile::tempdir().expect("a directory");
     let node = Node::start(dir.path(), &Setup::small(1)).await;
-    node.set(0, "k", "1");
+    node.promote();
     let table = ReservationTable::default();
     table.set_announced(0, Reservations::default(), Now::default());
     assert_eq!(table.horizon(&node.database(0), false), Some(Lsn::ZERO));

@@ -150,7 +150,7 @@ fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
 
 #[test]
 fn a_quorum_without_leases_serves_stale_reads() {
-    assert_needed(tandem_link::Rule::Lease, "stale reply", &expect!["83"]);
+    assert_needed(tandem_link::Rule::Lease, "stale reply", &expect!["14327"]);
 }
 
 #[test]
@@ -167,7 +167,7 @@ fn a_quorum_that_merges_tails_has_concurrent_records() {
     assert_needed(
         tandem_link::Rule::Discard,
         "concurrent records",
-        &expect!["14327"],
+        &expect!["17815"],
     );
 }
 
