@@ -96,6 +96,8 @@ fn hub_with_a_member_beyond_its_log(consistency: &str) -> Result<Hub> {
         &[("binlog-offset-absolute-consistency", consistency)],
     )?;
     hub.add(1)?;
+    hub.member(0)
+        .ask::<String>(&["CONFIG", "SET", "on-lost-place", "report"])?;
     hub.exchange("first")?;
     hub.wait_until_equal()?;
     let short_log = [
@@ -103,7 +105,7 @@ fn hub_with_a_member_beyond_its_log(consistency: &str) -> Result<Hub> {
         ("binlog-file-size", "1mb"),
         ("expire-logs-nums", "1"),
     ];
-    let member = Server::start(&[&short_log, crate::stage::WAITING].concat())?;
+    let member = Server::start(&short_log)?;
     Load::new("k", 0..4_000)
         .with_value_bytes(1_000)
         .write(member.instance(), 1)?;
