@@ -60,12 +60,15 @@ pub(super) struct Reading<'a> {
 }
 
 impl Reading<'_> {
-    /// Whether the journal of any master has the request as a loser.
+    /// Whether the journal of any master has the request as a loser. A clean-up that has written it again gives it a
+    /// later sequence, and keeps its time.
     pub(super) fn is_in_journal(&self, request: &Request) -> bool {
         let (origin, sequence) = request.dot;
         let entries = self.sites.iter().flat_map(|it| &it.overruled.conflicts);
-        let mut losers = entries.map(|it| (it.loser.incarnation, it.loser.sequence));
-        losers.any(|it| it == (origin.incarnation, sequence))
+        entries.map(|it| &it.loser).any(|it| {
+            let is_rewritten = it.sequence > sequence && it.time_ms == request.time_ms;
+            it.incarnation == origin.incarnation && (it.sequence == sequence || is_rewritten)
+        })
     }
 }
 
