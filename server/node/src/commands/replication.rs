@@ -199,10 +199,8 @@ fn is_forced_no_one(args: &[&[u8]]) -> bool {
 /// Runs `REPLICAOF host port` unless that is a Redis, which a shard cannot import and would wait for without end.
 fn slaveof_in_shard(server: &Arc<Server>, links: &Arc<Links>, args: &[&[u8]]) -> Flow {
     let target = host(args[1]).zip(port(args[2]));
-    let (instance, slaveof) = (
-        Arc::clone(&server.instance),
-        slaveof_later(server, links, args),
-    );
+    let instance = Arc::clone(&server.instance);
+    let slaveof = slaveof_later(server, links, args);
     Flow::Spawn(Box::pin(async move {
         if let Some((host, port)) = target {
             let target = Target { host, port };

@@ -1,4 +1,4 @@
-//! What the starts of a primary add to the traffic of its links.
+//! Tests that link traffic stays small after many restarts of a primary.
 
 use crate::support::{Site, until, wait_for_replica};
 use std::sync::Arc;

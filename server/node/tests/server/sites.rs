@@ -1,4 +1,4 @@
-//! What a master promises about the writes that another site has.
+//! Tests the guarantees about replication to other sites.
 
 use crate::quorum::group;
 use crate::support::{Site, converged, pair, until};
