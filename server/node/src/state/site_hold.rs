@@ -42,10 +42,12 @@ impl SiteHold {
 
     /// Returns the error for writes, if they get one.
     pub(crate) fn refusal(&self) -> Option<Refusal> {
+        if !self.refuses() {
+            return None;
+        }
         let undecided =
             || "a new primary compares the other sites with `max-site-lag`; try again".to_owned();
         let reason = self.reason().unwrap_or_else(undecided);
-        self.refuses()
-            .then(|| Refusal::new(Code::NoReplicas, reason))
+        Some(Refusal::new(Code::NoReplicas, reason))
     }
 }
